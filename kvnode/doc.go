@@ -39,6 +39,7 @@
 //	readiness; when a link counts as broken        readiness.go; links.go
 //	heartbeats to the driver, and their interval   report.go; the replicas' part: store/report.go
 //	when the driver counts a store as down         pd/cluster/limits.go
+//	the reported CPU, memory and uptime            usage.go
 //	a metric of the node; of replicas              monitor.go; store/metrics.go
 //	a metric of peers; of RocksDB                  transport/metrics.go; rocks/collector.go
 package kvnode

@@ -33,6 +33,10 @@ const (
 	maxSilentChecks = 8
 )
 
+// usageInterval is how often the store measures its use of CPU and memory (usage.go). The kernel counts CPU time in
+// steps of 10 ms, so a shorter interval would be coarse.
+const usageInterval = 2 * time.Second
+
 // Intervals for checking the store for problems (monitor.go).
 const (
 	// monitorInterval is how often the store checks for problems. It is so short that even writes at full speed cannot

@@ -37,6 +37,7 @@ import (
 // Node is one storage node. Its Run method may be called only once.
 type Node struct {
 	config    Config
+	started   time.Time
 	dir       dataDir
 	summary   summaryWriter
 	aside     *asideDirs
@@ -83,7 +84,7 @@ func New(c Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		config: c, dir: dataDir(c.DataDir), admitted: make(chan struct{}), stopping: make(chan struct{}),
+		config: c, started: time.Now(), dir: dataDir(c.DataDir), admitted: make(chan struct{}), stopping: make(chan struct{}),
 		drainer: newDrainer(), fatal: make(chan error, 1), health: health.NewServer(),
 		reportNow: make(chan struct{}, 1), answered: make(chan struct{}),
 	}

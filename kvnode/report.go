@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/kvnode/pdcopy"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -21,6 +22,7 @@ type reporter struct {
 	links   *linkWatcher
 	records *driverRecords
 	kept    keptCalls
+	meter   usageMeter
 	// reported is the last report sent for each replica. It is encoded, because encoding a report costs far less
 	// than comparing it by reflection.
 	reported map[uint64][]byte
@@ -47,6 +49,7 @@ func (n *Node) report(ctx context.Context) {
 		}
 	})
 	r := &reporter{node: n, links: n.watchLinks(ctx), records: records, kept: n.answerKeptCalls(ctx)}
+	r.meter = usageMeter{started: n.started, memoryBytes: uint64(memory.ShareFrom(ctx).Size), read: readOwnUsage}
 	err := n.pd.Heartbeat(ctx, client.Heartbeat{
 		Identity: n.registration(), Copy: n.records.Saved, Interval: time.Second, Wake: n.reportNow,
 		Report: r.report, Obey: r.handleInstructions,
@@ -88,6 +91,7 @@ func (r *reporter) report(full bool) *pdpb.StoreReport {
 	}
 	report := &pdpb.StoreReport{Stats: r.node.stats(), StoresVersion: r.stores, Copy: r.records.Saved()}
 	report.Stats.BrokenLinks = r.links.broken()
+	report.Stats.Process = r.meter.usage(time.Now())
 	replicas := r.node.store.Report()
 	if replicas == nil {
 		return report // the store is stopping

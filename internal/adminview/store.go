@@ -27,6 +27,17 @@ type Store struct {
 	LogBytes        uint64            `json:"log_bytes"`
 	LogLimitBytes   uint64            `json:"log_limit_bytes"`
 	LogState        string            `json:"log_state"`
+	// Process is nil for a store that has not reported to this placement driver, or is of an older release.
+	Process *Process `json:"process,omitempty"`
+}
+
+// Process describes a store's process as of its last report. pdpb.ProcessUsage explains the fields.
+type Process struct {
+	Version       string  `json:"version"`
+	UptimeMs      uint64  `json:"uptime_ms"`
+	CPUCores      float64 `json:"cpu_cores"`
+	ResidentBytes uint64  `json:"resident_bytes"`
+	MemoryBytes   uint64  `json:"memory_bytes"`
 }
 
 // StoreOf converts a store's status to a Store for display.
@@ -48,7 +59,15 @@ func StoreOf(s *pdpb.StoreStatus) Store {
 		LogBytes:        s.GetStats().GetLogBytes(),
 		LogLimitBytes:   s.GetStats().GetLogLimitBytes(),
 		LogState:        s.GetStats().GetLogState(),
+		Process:         processOf(s.GetStats().GetProcess()),
 	}
+}
+
+func processOf(p *pdpb.ProcessUsage) *Process {
+	if p == nil {
+		return nil
+	}
+	return &Process{p.Version, p.UptimeMs, math.Round(p.CpuCores*100) / 100, p.ResidentBytes, p.MemoryBytes}
 }
 
 // labelsOf merges a store's own labels with the labels that an administrator has given it. The administrator's value

@@ -3399,7 +3399,7 @@ var File_pdpb_admin_proto protoreflect.FileDescriptor
 
 const file_pdpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\x1a\x0fpdpb/kept.proto\x1a\x0fpdpb/time.proto\x1a\x11pdpb/verify.proto\"\x8f\x02\n" +
+	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\x1a\x11pdpb/events.proto\x1a\x0fpdpb/kept.proto\x1a\x0fpdpb/time.proto\x1a\x11pdpb/verify.proto\"\x8f\x02\n" +
 	"\x11SteerStoreRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x122\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1a.miruvor.pd.v1.StoreActionR\x06action\x12D\n" +
@@ -3651,7 +3651,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xd9\x12\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xac\x13\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
 	"SteerStore\x12 .miruvor.pd.v1.SteerStoreRequest\x1a!.miruvor.pd.v1.SteerStoreResponse\x12T\n" +
@@ -3665,7 +3665,9 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x0fDiscardKeptCopy\x12%.miruvor.pd.v1.DiscardKeptCopyRequest\x1a&.miruvor.pd.v1.DiscardKeptCopyResponse\x12T\n" +
 	"\vPlanBalance\x12!.miruvor.pd.v1.PlanBalanceRequest\x1a\".miruvor.pd.v1.PlanBalanceResponse\x12Z\n" +
 	"\rListOperators\x12#.miruvor.pd.v1.ListOperatorsRequest\x1a$.miruvor.pd.v1.ListOperatorsResponse\x12]\n" +
-	"\x0eCancelOperator\x12$.miruvor.pd.v1.CancelOperatorRequest\x1a%.miruvor.pd.v1.CancelOperatorResponse\x12]\n" +
+	"\x0eCancelOperator\x12$.miruvor.pd.v1.CancelOperatorRequest\x1a%.miruvor.pd.v1.CancelOperatorResponse\x12Q\n" +
+	"\n" +
+	"ListEvents\x12 .miruvor.pd.v1.ListEventsRequest\x1a!.miruvor.pd.v1.ListEventsResponse\x12]\n" +
 	"\x0eListSchedulers\x12$.miruvor.pd.v1.ListSchedulersRequest\x1a%.miruvor.pd.v1.ListSchedulersResponse\x12]\n" +
 	"\x0eSteerScheduler\x12$.miruvor.pd.v1.SteerSchedulerRequest\x1a%.miruvor.pd.v1.SteerSchedulerResponse\x12<\n" +
 	"\x03Why\x12\x19.miruvor.pd.v1.WhyRequest\x1a\x1a.miruvor.pd.v1.WhyResponse\x12N\n" +
@@ -3763,14 +3765,16 @@ var file_pdpb_admin_proto_goTypes = []any{
 	(*RebuildReplicaRequest)(nil),    // 61: miruvor.pd.v1.RebuildReplicaRequest
 	(*ReadKeptCopyRequest)(nil),      // 62: miruvor.pd.v1.ReadKeptCopyRequest
 	(*DiscardKeptCopyRequest)(nil),   // 63: miruvor.pd.v1.DiscardKeptCopyRequest
-	(*ReportBackupRequest)(nil),      // 64: miruvor.pd.v1.ReportBackupRequest
-	(*ForgetBackupRequest)(nil),      // 65: miruvor.pd.v1.ForgetBackupRequest
-	(*VerifyShardsResponse)(nil),     // 66: miruvor.pd.v1.VerifyShardsResponse
-	(*RebuildReplicaResponse)(nil),   // 67: miruvor.pd.v1.RebuildReplicaResponse
-	(*ReadKeptCopyResponse)(nil),     // 68: miruvor.pd.v1.ReadKeptCopyResponse
-	(*DiscardKeptCopyResponse)(nil),  // 69: miruvor.pd.v1.DiscardKeptCopyResponse
-	(*ReportBackupResponse)(nil),     // 70: miruvor.pd.v1.ReportBackupResponse
-	(*ForgetBackupResponse)(nil),     // 71: miruvor.pd.v1.ForgetBackupResponse
+	(*ListEventsRequest)(nil),        // 64: miruvor.pd.v1.ListEventsRequest
+	(*ReportBackupRequest)(nil),      // 65: miruvor.pd.v1.ReportBackupRequest
+	(*ForgetBackupRequest)(nil),      // 66: miruvor.pd.v1.ForgetBackupRequest
+	(*VerifyShardsResponse)(nil),     // 67: miruvor.pd.v1.VerifyShardsResponse
+	(*RebuildReplicaResponse)(nil),   // 68: miruvor.pd.v1.RebuildReplicaResponse
+	(*ReadKeptCopyResponse)(nil),     // 69: miruvor.pd.v1.ReadKeptCopyResponse
+	(*DiscardKeptCopyResponse)(nil),  // 70: miruvor.pd.v1.DiscardKeptCopyResponse
+	(*ListEventsResponse)(nil),       // 71: miruvor.pd.v1.ListEventsResponse
+	(*ReportBackupResponse)(nil),     // 72: miruvor.pd.v1.ReportBackupResponse
+	(*ForgetBackupResponse)(nil),     // 73: miruvor.pd.v1.ForgetBackupResponse
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
@@ -3809,51 +3813,53 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	10, // 33: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
 	15, // 34: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
 	19, // 35: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
-	21, // 36: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
-	24, // 37: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
-	26, // 38: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
-	30, // 39: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
-	33, // 40: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
-	36, // 41: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
-	38, // 42: miruvor.pd.v1.Placement.ResetTime:input_type -> miruvor.pd.v1.ResetTimeRequest
-	41, // 43: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
-	43, // 44: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
-	45, // 45: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
-	47, // 46: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
-	49, // 47: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
-	51, // 48: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
-	64, // 49: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
-	65, // 50: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
-	53, // 51: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
-	3,  // 52: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 53: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 54: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
-	9,  // 55: miruvor.pd.v1.Placement.IsolateNamespace:output_type -> miruvor.pd.v1.IsolateNamespaceResponse
-	66, // 56: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
-	67, // 57: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
-	68, // 58: miruvor.pd.v1.Placement.ReadKeptCopy:output_type -> miruvor.pd.v1.ReadKeptCopyResponse
-	69, // 59: miruvor.pd.v1.Placement.DiscardKeptCopy:output_type -> miruvor.pd.v1.DiscardKeptCopyResponse
-	11, // 60: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	16, // 61: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	20, // 62: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	22, // 63: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	25, // 64: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	27, // 65: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	31, // 66: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	34, // 67: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	37, // 68: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	39, // 69: miruvor.pd.v1.Placement.ResetTime:output_type -> miruvor.pd.v1.ResetTimeResponse
-	42, // 70: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	44, // 71: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	46, // 72: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	48, // 73: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
-	50, // 74: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
-	52, // 75: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
-	70, // 76: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
-	71, // 77: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
-	54, // 78: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
-	52, // [52:79] is the sub-list for method output_type
-	25, // [25:52] is the sub-list for method input_type
+	64, // 36: miruvor.pd.v1.Placement.ListEvents:input_type -> miruvor.pd.v1.ListEventsRequest
+	21, // 37: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
+	24, // 38: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
+	26, // 39: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
+	30, // 40: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
+	33, // 41: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
+	36, // 42: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
+	38, // 43: miruvor.pd.v1.Placement.ResetTime:input_type -> miruvor.pd.v1.ResetTimeRequest
+	41, // 44: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
+	43, // 45: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
+	45, // 46: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
+	47, // 47: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
+	49, // 48: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
+	51, // 49: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
+	65, // 50: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
+	66, // 51: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
+	53, // 52: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
+	3,  // 53: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 54: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 55: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	9,  // 56: miruvor.pd.v1.Placement.IsolateNamespace:output_type -> miruvor.pd.v1.IsolateNamespaceResponse
+	67, // 57: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
+	68, // 58: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
+	69, // 59: miruvor.pd.v1.Placement.ReadKeptCopy:output_type -> miruvor.pd.v1.ReadKeptCopyResponse
+	70, // 60: miruvor.pd.v1.Placement.DiscardKeptCopy:output_type -> miruvor.pd.v1.DiscardKeptCopyResponse
+	11, // 61: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	16, // 62: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	20, // 63: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	71, // 64: miruvor.pd.v1.Placement.ListEvents:output_type -> miruvor.pd.v1.ListEventsResponse
+	22, // 65: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	25, // 66: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	27, // 67: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	31, // 68: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	34, // 69: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	37, // 70: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	39, // 71: miruvor.pd.v1.Placement.ResetTime:output_type -> miruvor.pd.v1.ResetTimeResponse
+	42, // 72: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	44, // 73: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	46, // 74: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	48, // 75: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
+	50, // 76: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
+	52, // 77: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
+	72, // 78: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
+	73, // 79: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
+	54, // 80: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
+	53, // [53:81] is the sub-list for method output_type
+	25, // [25:53] is the sub-list for method input_type
 	25, // [25:25] is the sub-list for extension type_name
 	25, // [25:25] is the sub-list for extension extendee
 	0,  // [0:25] is the sub-list for field type_name
@@ -3865,6 +3871,7 @@ func file_pdpb_admin_proto_init() {
 		return
 	}
 	file_pdpb_backup_proto_init()
+	file_pdpb_events_proto_init()
 	file_pdpb_kept_proto_init()
 	file_pdpb_time_proto_init()
 	file_pdpb_verify_proto_init()

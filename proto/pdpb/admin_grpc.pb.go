@@ -32,6 +32,7 @@ const (
 	Placement_PlanBalance_FullMethodName      = "/miruvor.pd.v1.Placement/PlanBalance"
 	Placement_ListOperators_FullMethodName    = "/miruvor.pd.v1.Placement/ListOperators"
 	Placement_CancelOperator_FullMethodName   = "/miruvor.pd.v1.Placement/CancelOperator"
+	Placement_ListEvents_FullMethodName       = "/miruvor.pd.v1.Placement/ListEvents"
 	Placement_ListSchedulers_FullMethodName   = "/miruvor.pd.v1.Placement/ListSchedulers"
 	Placement_SteerScheduler_FullMethodName   = "/miruvor.pd.v1.Placement/SteerScheduler"
 	Placement_Why_FullMethodName              = "/miruvor.pd.v1.Placement/Why"
@@ -81,6 +82,8 @@ type PlacementClient interface {
 	PlanBalance(ctx context.Context, in *PlanBalanceRequest, opts ...grpc.CallOption) (*PlanBalanceResponse, error)
 	ListOperators(ctx context.Context, in *ListOperatorsRequest, opts ...grpc.CallOption) (*ListOperatorsResponse, error)
 	CancelOperator(ctx context.Context, in *CancelOperatorRequest, opts ...grpc.CallOption) (*CancelOperatorResponse, error)
+	// The health entries, operations and elections of the last days.
+	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
 	ListSchedulers(ctx context.Context, in *ListSchedulersRequest, opts ...grpc.CallOption) (*ListSchedulersResponse, error)
 	// Pause or resume one scheduler, or all of them.
 	SteerScheduler(ctx context.Context, in *SteerSchedulerRequest, opts ...grpc.CallOption) (*SteerSchedulerResponse, error)
@@ -227,6 +230,16 @@ func (c *placementClient) CancelOperator(ctx context.Context, in *CancelOperator
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CancelOperatorResponse)
 	err := c.cc.Invoke(ctx, Placement_CancelOperator_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListEventsResponse)
+	err := c.cc.Invoke(ctx, Placement_ListEvents_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -424,6 +437,8 @@ type PlacementServer interface {
 	PlanBalance(context.Context, *PlanBalanceRequest) (*PlanBalanceResponse, error)
 	ListOperators(context.Context, *ListOperatorsRequest) (*ListOperatorsResponse, error)
 	CancelOperator(context.Context, *CancelOperatorRequest) (*CancelOperatorResponse, error)
+	// The health entries, operations and elections of the last days.
+	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
 	ListSchedulers(context.Context, *ListSchedulersRequest) (*ListSchedulersResponse, error)
 	// Pause or resume one scheduler, or all of them.
 	SteerScheduler(context.Context, *SteerSchedulerRequest) (*SteerSchedulerResponse, error)
@@ -498,6 +513,9 @@ func (UnimplementedPlacementServer) ListOperators(context.Context, *ListOperator
 }
 func (UnimplementedPlacementServer) CancelOperator(context.Context, *CancelOperatorRequest) (*CancelOperatorResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelOperator not implemented")
+}
+func (UnimplementedPlacementServer) ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListEvents not implemented")
 }
 func (UnimplementedPlacementServer) ListSchedulers(context.Context, *ListSchedulersRequest) (*ListSchedulersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSchedulers not implemented")
@@ -762,6 +780,24 @@ func _Placement_CancelOperator_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PlacementServer).CancelOperator(ctx, req.(*CancelOperatorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_ListEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListEventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ListEvents(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ListEvents_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ListEvents(ctx, req.(*ListEventsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1104,6 +1140,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CancelOperator",
 			Handler:    _Placement_CancelOperator_Handler,
+		},
+		{
+			MethodName: "ListEvents",
+			Handler:    _Placement_ListEvents_Handler,
 		},
 		{
 			MethodName: "ListSchedulers",

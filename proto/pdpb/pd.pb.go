@@ -2203,7 +2203,9 @@ type StoreStats struct {
 	// The copies that wait for an administrator's decision.
 	Kept []*KeptCopy `protobuf:"bytes,63,rep,name=kept,proto3" json:"kept,omitempty"`
 	// As ProcessReport.kernel. It shows which routers share the store's machine.
-	Kernel        string `protobuf:"bytes,22,opt,name=kernel,proto3" json:"kernel,omitempty"`
+	Kernel string `protobuf:"bytes,22,opt,name=kernel,proto3" json:"kernel,omitempty"`
+	// Unset from an older store.
+	Process       *ProcessUsage `protobuf:"bytes,23,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2350,6 +2352,93 @@ func (x *StoreStats) GetKernel() string {
 	return ""
 }
 
+func (x *StoreStats) GetProcess() *ProcessUsage {
+	if x != nil {
+		return x.Process
+	}
+	return nil
+}
+
+// ProcessUsage describes a store's process, including a router that runs in it.
+type ProcessUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its release, such as "v1.2.3".
+	Version  string `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	UptimeMs uint64 `protobuf:"varint,2,opt,name=uptime_ms,json=uptimeMs,proto3" json:"uptime_ms,omitempty"`
+	// The CPU time per second, over the last few seconds.
+	CpuCores float64 `protobuf:"fixed64,3,opt,name=cpu_cores,json=cpuCores,proto3" json:"cpu_cores,omitempty"`
+	// Its resident memory, and what it may use (--memory). Zero if unknown.
+	ResidentBytes uint64 `protobuf:"varint,4,opt,name=resident_bytes,json=residentBytes,proto3" json:"resident_bytes,omitempty"`
+	MemoryBytes   uint64 `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProcessUsage) Reset() {
+	*x = ProcessUsage{}
+	mi := &file_pdpb_pd_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProcessUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProcessUsage) ProtoMessage() {}
+
+func (x *ProcessUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProcessUsage.ProtoReflect.Descriptor instead.
+func (*ProcessUsage) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ProcessUsage) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *ProcessUsage) GetUptimeMs() uint64 {
+	if x != nil {
+		return x.UptimeMs
+	}
+	return 0
+}
+
+func (x *ProcessUsage) GetCpuCores() float64 {
+	if x != nil {
+		return x.CpuCores
+	}
+	return 0
+}
+
+func (x *ProcessUsage) GetResidentBytes() uint64 {
+	if x != nil {
+		return x.ResidentBytes
+	}
+	return 0
+}
+
+func (x *ProcessUsage) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
 // DurabilityReport confirms a DurabilityPlan.
 type DurabilityReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2369,7 +2458,7 @@ type DurabilityReport struct {
 
 func (x *DurabilityReport) Reset() {
 	*x = DurabilityReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2470,7 @@ func (x *DurabilityReport) String() string {
 func (*DurabilityReport) ProtoMessage() {}
 
 func (x *DurabilityReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2483,7 @@ func (x *DurabilityReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DurabilityReport.ProtoReflect.Descriptor instead.
 func (*DurabilityReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DurabilityReport) GetRevision() uint64 {
@@ -2449,7 +2538,7 @@ type BrokenLink struct {
 
 func (x *BrokenLink) Reset() {
 	*x = BrokenLink{}
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2461,7 +2550,7 @@ func (x *BrokenLink) String() string {
 func (*BrokenLink) ProtoMessage() {}
 
 func (x *BrokenLink) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2474,7 +2563,7 @@ func (x *BrokenLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
 func (*BrokenLink) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BrokenLink) GetStore() uint64 {
@@ -2525,7 +2614,7 @@ type StoreProblem struct {
 
 func (x *StoreProblem) Reset() {
 	*x = StoreProblem{}
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2626,7 @@ func (x *StoreProblem) String() string {
 func (*StoreProblem) ProtoMessage() {}
 
 func (x *StoreProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2639,7 @@ func (x *StoreProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreProblem.ProtoReflect.Descriptor instead.
 func (*StoreProblem) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StoreProblem) GetKind() string {
@@ -2597,7 +2686,7 @@ type StoreReport struct {
 
 func (x *StoreReport) Reset() {
 	*x = StoreReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2698,7 @@ func (x *StoreReport) String() string {
 func (*StoreReport) ProtoMessage() {}
 
 func (x *StoreReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2711,7 @@ func (x *StoreReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreReport.ProtoReflect.Descriptor instead.
 func (*StoreReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StoreReport) GetIdentity() *RegisterRequest {
@@ -2713,7 +2802,7 @@ type Orders struct {
 
 func (x *Orders) Reset() {
 	*x = Orders{}
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2725,7 +2814,7 @@ func (x *Orders) String() string {
 func (*Orders) ProtoMessage() {}
 
 func (x *Orders) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2738,7 +2827,7 @@ func (x *Orders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orders.ProtoReflect.Descriptor instead.
 func (*Orders) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Orders) GetOrders() []*Order {
@@ -2854,7 +2943,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +2955,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +2968,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Order) GetShard() *metapb.Shard {
@@ -3186,7 +3275,7 @@ type Suspend struct {
 
 func (x *Suspend) Reset() {
 	*x = Suspend{}
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3198,7 +3287,7 @@ func (x *Suspend) String() string {
 func (*Suspend) ProtoMessage() {}
 
 func (x *Suspend) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3211,7 +3300,7 @@ func (x *Suspend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspend.ProtoReflect.Descriptor instead.
 func (*Suspend) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Suspend) GetCopy() uint32 {
@@ -3243,7 +3332,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3344,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3357,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
 }
 
 type Form struct {
@@ -3279,7 +3368,7 @@ type Form struct {
 
 func (x *Form) Reset() {
 	*x = Form{}
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3291,7 +3380,7 @@ func (x *Form) String() string {
 func (*Form) ProtoMessage() {}
 
 func (x *Form) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3304,7 +3393,7 @@ func (x *Form) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Form.ProtoReflect.Descriptor instead.
 func (*Form) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
 }
 
 type Create struct {
@@ -3315,7 +3404,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3327,7 +3416,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3340,7 +3429,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
 }
 
 // Change is an atomic membership change. With several parts it goes through a joint
@@ -3359,7 +3448,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3371,7 +3460,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3384,7 +3473,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Change) GetConfIndex() uint64 {
@@ -3418,7 +3507,7 @@ type PeerChange struct {
 
 func (x *PeerChange) Reset() {
 	*x = PeerChange{}
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3430,7 +3519,7 @@ func (x *PeerChange) String() string {
 func (*PeerChange) ProtoMessage() {}
 
 func (x *PeerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3443,7 +3532,7 @@ func (x *PeerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerChange.ProtoReflect.Descriptor instead.
 func (*PeerChange) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PeerChange) GetKind() PeerChangeKind {
@@ -3469,7 +3558,7 @@ type RaiseFence struct {
 
 func (x *RaiseFence) Reset() {
 	*x = RaiseFence{}
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3481,7 +3570,7 @@ func (x *RaiseFence) String() string {
 func (*RaiseFence) ProtoMessage() {}
 
 func (x *RaiseFence) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3494,7 +3583,7 @@ func (x *RaiseFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFence.ProtoReflect.Descriptor instead.
 func (*RaiseFence) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RaiseFence) GetFence() *metapb.Fence {
@@ -3516,7 +3605,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3528,7 +3617,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3541,7 +3630,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Transfer) GetTo() uint64 {
@@ -3569,7 +3658,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3581,7 +3670,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3594,7 +3683,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Admit) GetPeer() uint64 {
@@ -3617,7 +3706,7 @@ type Discard struct {
 
 func (x *Discard) Reset() {
 	*x = Discard{}
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3629,7 +3718,7 @@ func (x *Discard) String() string {
 func (*Discard) ProtoMessage() {}
 
 func (x *Discard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3642,7 +3731,7 @@ func (x *Discard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Discard.ProtoReflect.Descriptor instead.
 func (*Discard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Discard) GetPeer() uint64 {
@@ -3672,7 +3761,7 @@ type MakeRoom struct {
 
 func (x *MakeRoom) Reset() {
 	*x = MakeRoom{}
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +3773,7 @@ func (x *MakeRoom) String() string {
 func (*MakeRoom) ProtoMessage() {}
 
 func (x *MakeRoom) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3786,7 @@ func (x *MakeRoom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeRoom.ProtoReflect.Descriptor instead.
 func (*MakeRoom) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MakeRoom) GetPeer() uint64 {
@@ -3724,7 +3813,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3736,7 +3825,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3749,7 +3838,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Seal) GetGeneration() uint32 {
@@ -3775,7 +3864,7 @@ type Unseal struct {
 
 func (x *Unseal) Reset() {
 	*x = Unseal{}
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3787,7 +3876,7 @@ func (x *Unseal) String() string {
 func (*Unseal) ProtoMessage() {}
 
 func (x *Unseal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3800,7 +3889,7 @@ func (x *Unseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unseal.ProtoReflect.Descriptor instead.
 func (*Unseal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Unseal) GetAttempt() uint64 {
@@ -3818,7 +3907,7 @@ type PrepareSplit struct {
 
 func (x *PrepareSplit) Reset() {
 	*x = PrepareSplit{}
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3830,7 +3919,7 @@ func (x *PrepareSplit) String() string {
 func (*PrepareSplit) ProtoMessage() {}
 
 func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3843,7 +3932,7 @@ func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareSplit.ProtoReflect.Descriptor instead.
 func (*PrepareSplit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
 }
 
 // Mark has no effect if the applied configuration is another one, or if the shard's fence is above
@@ -3857,7 +3946,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3869,7 +3958,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3882,7 +3971,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Mark) GetConfIndex() uint64 {
@@ -3902,7 +3991,7 @@ type EndShard struct {
 
 func (x *EndShard) Reset() {
 	*x = EndShard{}
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3914,7 +4003,7 @@ func (x *EndShard) String() string {
 func (*EndShard) ProtoMessage() {}
 
 func (x *EndShard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3927,7 +4016,7 @@ func (x *EndShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndShard.ProtoReflect.Descriptor instead.
 func (*EndShard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *EndShard) GetConfIndex() uint64 {
@@ -3946,7 +4035,7 @@ type CopyParent struct {
 
 func (x *CopyParent) Reset() {
 	*x = CopyParent{}
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4047,7 @@ func (x *CopyParent) String() string {
 func (*CopyParent) ProtoMessage() {}
 
 func (x *CopyParent) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4060,7 @@ func (x *CopyParent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyParent.ProtoReflect.Descriptor instead.
 func (*CopyParent) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
 }
 
 // RouteVersion orders the states of the route table. After a change of revision only a full
@@ -3986,7 +4075,7 @@ type RouteVersion struct {
 
 func (x *RouteVersion) Reset() {
 	*x = RouteVersion{}
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3998,7 +4087,7 @@ func (x *RouteVersion) String() string {
 func (*RouteVersion) ProtoMessage() {}
 
 func (x *RouteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4011,7 +4100,7 @@ func (x *RouteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteVersion.ProtoReflect.Descriptor instead.
 func (*RouteVersion) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RouteVersion) GetRevision() uint64 {
@@ -4043,7 +4132,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4055,7 +4144,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4068,7 +4157,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Route) GetShard() uint64 {
@@ -4128,7 +4217,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4140,7 +4229,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4153,7 +4242,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *WatchRoutesRequest) GetFrom() *RouteVersion {
@@ -4210,7 +4299,7 @@ type RouteUpdate struct {
 
 func (x *RouteUpdate) Reset() {
 	*x = RouteUpdate{}
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4311,7 @@ func (x *RouteUpdate) String() string {
 func (*RouteUpdate) ProtoMessage() {}
 
 func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4324,7 @@ func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteUpdate.ProtoReflect.Descriptor instead.
 func (*RouteUpdate) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RouteUpdate) GetVersion() *RouteVersion {
@@ -4340,7 +4429,7 @@ type RouterReport struct {
 
 func (x *RouterReport) Reset() {
 	*x = RouterReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4352,7 +4441,7 @@ func (x *RouterReport) String() string {
 func (*RouterReport) ProtoMessage() {}
 
 func (x *RouterReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4365,7 +4454,7 @@ func (x *RouterReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterReport.ProtoReflect.Descriptor instead.
 func (*RouterReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RouterReport) GetGrpcAddr() string {
@@ -4476,7 +4565,7 @@ type RouterState struct {
 
 func (x *RouterState) Reset() {
 	*x = RouterState{}
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4488,7 +4577,7 @@ func (x *RouterState) String() string {
 func (*RouterState) ProtoMessage() {}
 
 func (x *RouterState) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4501,7 +4590,7 @@ func (x *RouterState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterState.ProtoReflect.Descriptor instead.
 func (*RouterState) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RouterState) GetInstance() string {
@@ -4606,7 +4695,7 @@ type Timeouts struct {
 
 func (x *Timeouts) Reset() {
 	*x = Timeouts{}
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4618,7 +4707,7 @@ func (x *Timeouts) String() string {
 func (*Timeouts) ProtoMessage() {}
 
 func (x *Timeouts) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4631,7 +4720,7 @@ func (x *Timeouts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeouts.ProtoReflect.Descriptor instead.
 func (*Timeouts) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Timeouts) GetCause() TimeoutCause {
@@ -4699,7 +4788,7 @@ type LimitRefusals struct {
 
 func (x *LimitRefusals) Reset() {
 	*x = LimitRefusals{}
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4711,7 +4800,7 @@ func (x *LimitRefusals) String() string {
 func (*LimitRefusals) ProtoMessage() {}
 
 func (x *LimitRefusals) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4724,7 +4813,7 @@ func (x *LimitRefusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRefusals.ProtoReflect.Descriptor instead.
 func (*LimitRefusals) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LimitRefusals) GetNamespace() string {
@@ -4781,7 +4870,7 @@ type RouterTraffic struct {
 
 func (x *RouterTraffic) Reset() {
 	*x = RouterTraffic{}
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4793,7 +4882,7 @@ func (x *RouterTraffic) String() string {
 func (*RouterTraffic) ProtoMessage() {}
 
 func (x *RouterTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4806,7 +4895,7 @@ func (x *RouterTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterTraffic.ProtoReflect.Descriptor instead.
 func (*RouterTraffic) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RouterTraffic) GetLabels() map[string]string {
@@ -4857,7 +4946,7 @@ type ObservedMode struct {
 
 func (x *ObservedMode) Reset() {
 	*x = ObservedMode{}
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4869,7 +4958,7 @@ func (x *ObservedMode) String() string {
 func (*ObservedMode) ProtoMessage() {}
 
 func (x *ObservedMode) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4882,7 +4971,7 @@ func (x *ObservedMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservedMode.ProtoReflect.Descriptor instead.
 func (*ObservedMode) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ObservedMode) GetName() string {
@@ -4909,7 +4998,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4921,7 +5010,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4934,7 +5023,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RouterAck) GetWantsState() bool {
@@ -4952,7 +5041,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4964,7 +5053,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4977,7 +5066,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
 }
 
 type ClusterStatusResponse struct {
@@ -5026,7 +5115,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5038,7 +5127,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5051,7 +5140,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -5238,7 +5327,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5250,7 +5339,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5263,7 +5352,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Finding) GetWhat() string {
@@ -5330,7 +5419,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5342,7 +5431,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5355,7 +5444,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
 }
 
 type ListStoresResponse struct {
@@ -5367,7 +5456,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5379,7 +5468,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5392,7 +5481,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -5418,7 +5507,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5430,7 +5519,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5443,7 +5532,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -5499,7 +5588,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5511,7 +5600,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5524,7 +5613,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -5543,7 +5632,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5555,7 +5644,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5568,7 +5657,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -5594,7 +5683,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5606,7 +5695,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5619,7 +5708,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -5674,7 +5763,7 @@ type SplitProgress struct {
 
 func (x *SplitProgress) Reset() {
 	*x = SplitProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5686,7 +5775,7 @@ func (x *SplitProgress) String() string {
 func (*SplitProgress) ProtoMessage() {}
 
 func (x *SplitProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5699,7 +5788,7 @@ func (x *SplitProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitProgress.ProtoReflect.Descriptor instead.
 func (*SplitProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SplitProgress) GetSteps() []string {
@@ -5762,7 +5851,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5774,7 +5863,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5787,7 +5876,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -5828,7 +5917,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[67]
+	mi := &file_pdpb_pd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5840,7 +5929,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[67]
+	mi := &file_pdpb_pd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5853,7 +5942,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -5910,7 +5999,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[68]
+	mi := &file_pdpb_pd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5922,7 +6011,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[68]
+	mi := &file_pdpb_pd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5935,7 +6024,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{68}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -6005,7 +6094,7 @@ type LevelStatus struct {
 
 func (x *LevelStatus) Reset() {
 	*x = LevelStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[69]
+	mi := &file_pdpb_pd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6017,7 +6106,7 @@ func (x *LevelStatus) String() string {
 func (*LevelStatus) ProtoMessage() {}
 
 func (x *LevelStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[69]
+	mi := &file_pdpb_pd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6030,7 +6119,7 @@ func (x *LevelStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
 func (*LevelStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{69}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *LevelStatus) GetLevel() uint32 {
@@ -6089,7 +6178,7 @@ type RecordsCopy struct {
 
 func (x *RecordsCopy) Reset() {
 	*x = RecordsCopy{}
-	mi := &file_pdpb_pd_proto_msgTypes[70]
+	mi := &file_pdpb_pd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6101,7 +6190,7 @@ func (x *RecordsCopy) String() string {
 func (*RecordsCopy) ProtoMessage() {}
 
 func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[70]
+	mi := &file_pdpb_pd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6114,7 +6203,7 @@ func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsCopy.ProtoReflect.Descriptor instead.
 func (*RecordsCopy) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{70}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RecordsCopy) GetTerm() uint64 {
@@ -6173,7 +6262,7 @@ type OfferRecordsRequest struct {
 
 func (x *OfferRecordsRequest) Reset() {
 	*x = OfferRecordsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[71]
+	mi := &file_pdpb_pd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6185,7 +6274,7 @@ func (x *OfferRecordsRequest) String() string {
 func (*OfferRecordsRequest) ProtoMessage() {}
 
 func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[71]
+	mi := &file_pdpb_pd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6198,7 +6287,7 @@ func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsRequest.ProtoReflect.Descriptor instead.
 func (*OfferRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{71}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *OfferRecordsRequest) GetIdentity() *RegisterRequest {
@@ -6238,7 +6327,7 @@ type OfferRecordsResponse struct {
 
 func (x *OfferRecordsResponse) Reset() {
 	*x = OfferRecordsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[72]
+	mi := &file_pdpb_pd_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6250,7 +6339,7 @@ func (x *OfferRecordsResponse) String() string {
 func (*OfferRecordsResponse) ProtoMessage() {}
 
 func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[72]
+	mi := &file_pdpb_pd_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6263,7 +6352,7 @@ func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsResponse.ProtoReflect.Descriptor instead.
 func (*OfferRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{72}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *OfferRecordsResponse) GetWantsRecords() bool {
@@ -6460,7 +6549,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1f\n" +
 	"\vtotal_bytes\x18\x03 \x01(\x04R\n" +
-	"totalBytes\"\x9c\x05\n" +
+	"totalBytes\"\xd3\x05\n" +
 	"\n" +
 	"StoreStats\x12%\n" +
 	"\x0ecapacity_bytes\x18\x01 \x01(\x04R\rcapacityBytes\x12'\n" +
@@ -6480,7 +6569,14 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"durability\x18\x15 \x01(\v2\x1f.miruvor.pd.v1.DurabilityReportR\n" +
 	"durability\x12+\n" +
 	"\x04kept\x18? \x03(\v2\x17.miruvor.pd.v1.KeptCopyR\x04kept\x12\x16\n" +
-	"\x06kernel\x18\x16 \x01(\tR\x06kernel\"\xde\x01\n" +
+	"\x06kernel\x18\x16 \x01(\tR\x06kernel\x125\n" +
+	"\aprocess\x18\x17 \x01(\v2\x1b.miruvor.pd.v1.ProcessUsageR\aprocess\"\xac\x01\n" +
+	"\fProcessUsage\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1b\n" +
+	"\tuptime_ms\x18\x02 \x01(\x04R\buptimeMs\x12\x1b\n" +
+	"\tcpu_cores\x18\x03 \x01(\x01R\bcpuCores\x12%\n" +
+	"\x0eresident_bytes\x18\x04 \x01(\x04R\rresidentBytes\x12!\n" +
+	"\fmemory_bytes\x18\x05 \x01(\x04R\vmemoryBytes\"\xde\x01\n" +
 	"\x10DurabilityReport\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x125\n" +
 	"\arunning\x18\x02 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\arunning\x12\x1a\n" +
@@ -6866,7 +6962,7 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),               // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),                 // 1: miruvor.pd.v1.SplitStage
@@ -6894,233 +6990,235 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*LogPosition)(nil),             // 23: miruvor.pd.v1.LogPosition
 	(*SnapshotProgress)(nil),        // 24: miruvor.pd.v1.SnapshotProgress
 	(*StoreStats)(nil),              // 25: miruvor.pd.v1.StoreStats
-	(*DurabilityReport)(nil),        // 26: miruvor.pd.v1.DurabilityReport
-	(*BrokenLink)(nil),              // 27: miruvor.pd.v1.BrokenLink
-	(*StoreProblem)(nil),            // 28: miruvor.pd.v1.StoreProblem
-	(*StoreReport)(nil),             // 29: miruvor.pd.v1.StoreReport
-	(*Orders)(nil),                  // 30: miruvor.pd.v1.Orders
-	(*Order)(nil),                   // 31: miruvor.pd.v1.Order
-	(*Suspend)(nil),                 // 32: miruvor.pd.v1.Suspend
-	(*Reserve)(nil),                 // 33: miruvor.pd.v1.Reserve
-	(*Form)(nil),                    // 34: miruvor.pd.v1.Form
-	(*Create)(nil),                  // 35: miruvor.pd.v1.Create
-	(*Change)(nil),                  // 36: miruvor.pd.v1.Change
-	(*PeerChange)(nil),              // 37: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),              // 38: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),                // 39: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                   // 40: miruvor.pd.v1.Admit
-	(*Discard)(nil),                 // 41: miruvor.pd.v1.Discard
-	(*MakeRoom)(nil),                // 42: miruvor.pd.v1.MakeRoom
-	(*Seal)(nil),                    // 43: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                  // 44: miruvor.pd.v1.Unseal
-	(*PrepareSplit)(nil),            // 45: miruvor.pd.v1.PrepareSplit
-	(*Mark)(nil),                    // 46: miruvor.pd.v1.Mark
-	(*EndShard)(nil),                // 47: miruvor.pd.v1.EndShard
-	(*CopyParent)(nil),              // 48: miruvor.pd.v1.CopyParent
-	(*RouteVersion)(nil),            // 49: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                   // 50: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),      // 51: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),             // 52: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),            // 53: miruvor.pd.v1.RouterReport
-	(*RouterState)(nil),             // 54: miruvor.pd.v1.RouterState
-	(*Timeouts)(nil),                // 55: miruvor.pd.v1.Timeouts
-	(*LimitRefusals)(nil),           // 56: miruvor.pd.v1.LimitRefusals
-	(*RouterTraffic)(nil),           // 57: miruvor.pd.v1.RouterTraffic
-	(*ObservedMode)(nil),            // 58: miruvor.pd.v1.ObservedMode
-	(*RouterAck)(nil),               // 59: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),    // 60: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),   // 61: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),                 // 62: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),       // 63: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),      // 64: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),             // 65: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),       // 66: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),      // 67: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),             // 68: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),           // 69: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),           // 70: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),     // 71: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),    // 72: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),             // 73: miruvor.pd.v1.LevelStatus
-	(*RecordsCopy)(nil),             // 74: miruvor.pd.v1.RecordsCopy
-	(*OfferRecordsRequest)(nil),     // 75: miruvor.pd.v1.OfferRecordsRequest
-	(*OfferRecordsResponse)(nil),    // 76: miruvor.pd.v1.OfferRecordsResponse
-	nil,                             // 77: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	nil,                             // 78: miruvor.pd.v1.RouterTraffic.LabelsEntry
-	nil,                             // 79: miruvor.pd.v1.RouterTraffic.RatesEntry
-	nil,                             // 80: miruvor.pd.v1.RecordsCopy.RecordsEntry
-	(*ProcessReport)(nil),           // 81: miruvor.pd.v1.ProcessReport
-	(*metapb.Durability)(nil),       // 82: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),            // 83: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),         // 84: miruvor.meta.v1.BootMark
-	(*metapb.DirectorySummary)(nil), // 85: miruvor.meta.v1.DirectorySummary
-	(*metapb.Store)(nil),            // 86: miruvor.meta.v1.Store
-	(*metapb.DurabilityPlan)(nil),   // 87: miruvor.meta.v1.DurabilityPlan
-	(*metapb.Epoch)(nil),            // 88: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 89: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),            // 90: miruvor.meta.v1.Fence
-	(*EarlyExpiry)(nil),             // 91: miruvor.pd.v1.EarlyExpiry
-	(*Redating)(nil),                // 92: miruvor.pd.v1.Redating
-	(*KeptCopy)(nil),                // 93: miruvor.pd.v1.KeptCopy
-	(metapb.LeaseStage)(0),          // 94: miruvor.meta.v1.LeaseStage
-	(*VerifyReport)(nil),            // 95: miruvor.pd.v1.VerifyReport
-	(*KeptCall)(nil),                // 96: miruvor.pd.v1.KeptCall
-	(*metapb.Shard)(nil),            // 97: miruvor.meta.v1.Shard
-	(*Verify)(nil),                  // 98: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),        // 99: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),            // 100: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),          // 101: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),            // 102: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),           // 103: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),             // 104: miruvor.pd.v1.Authentication
-	(*AnswerKeptCallRequest)(nil),   // 105: miruvor.pd.v1.AnswerKeptCallRequest
-	(*AnswerKeptCallResponse)(nil),  // 106: miruvor.pd.v1.AnswerKeptCallResponse
+	(*ProcessUsage)(nil),            // 26: miruvor.pd.v1.ProcessUsage
+	(*DurabilityReport)(nil),        // 27: miruvor.pd.v1.DurabilityReport
+	(*BrokenLink)(nil),              // 28: miruvor.pd.v1.BrokenLink
+	(*StoreProblem)(nil),            // 29: miruvor.pd.v1.StoreProblem
+	(*StoreReport)(nil),             // 30: miruvor.pd.v1.StoreReport
+	(*Orders)(nil),                  // 31: miruvor.pd.v1.Orders
+	(*Order)(nil),                   // 32: miruvor.pd.v1.Order
+	(*Suspend)(nil),                 // 33: miruvor.pd.v1.Suspend
+	(*Reserve)(nil),                 // 34: miruvor.pd.v1.Reserve
+	(*Form)(nil),                    // 35: miruvor.pd.v1.Form
+	(*Create)(nil),                  // 36: miruvor.pd.v1.Create
+	(*Change)(nil),                  // 37: miruvor.pd.v1.Change
+	(*PeerChange)(nil),              // 38: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),              // 39: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),                // 40: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                   // 41: miruvor.pd.v1.Admit
+	(*Discard)(nil),                 // 42: miruvor.pd.v1.Discard
+	(*MakeRoom)(nil),                // 43: miruvor.pd.v1.MakeRoom
+	(*Seal)(nil),                    // 44: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                  // 45: miruvor.pd.v1.Unseal
+	(*PrepareSplit)(nil),            // 46: miruvor.pd.v1.PrepareSplit
+	(*Mark)(nil),                    // 47: miruvor.pd.v1.Mark
+	(*EndShard)(nil),                // 48: miruvor.pd.v1.EndShard
+	(*CopyParent)(nil),              // 49: miruvor.pd.v1.CopyParent
+	(*RouteVersion)(nil),            // 50: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                   // 51: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),      // 52: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),             // 53: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),            // 54: miruvor.pd.v1.RouterReport
+	(*RouterState)(nil),             // 55: miruvor.pd.v1.RouterState
+	(*Timeouts)(nil),                // 56: miruvor.pd.v1.Timeouts
+	(*LimitRefusals)(nil),           // 57: miruvor.pd.v1.LimitRefusals
+	(*RouterTraffic)(nil),           // 58: miruvor.pd.v1.RouterTraffic
+	(*ObservedMode)(nil),            // 59: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),               // 60: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),    // 61: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),   // 62: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),                 // 63: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),       // 64: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),      // 65: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),             // 66: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),       // 67: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),      // 68: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),             // 69: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),           // 70: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),           // 71: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),     // 72: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),    // 73: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),             // 74: miruvor.pd.v1.LevelStatus
+	(*RecordsCopy)(nil),             // 75: miruvor.pd.v1.RecordsCopy
+	(*OfferRecordsRequest)(nil),     // 76: miruvor.pd.v1.OfferRecordsRequest
+	(*OfferRecordsResponse)(nil),    // 77: miruvor.pd.v1.OfferRecordsResponse
+	nil,                             // 78: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	nil,                             // 79: miruvor.pd.v1.RouterTraffic.LabelsEntry
+	nil,                             // 80: miruvor.pd.v1.RouterTraffic.RatesEntry
+	nil,                             // 81: miruvor.pd.v1.RecordsCopy.RecordsEntry
+	(*ProcessReport)(nil),           // 82: miruvor.pd.v1.ProcessReport
+	(*metapb.Durability)(nil),       // 83: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),            // 84: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),         // 85: miruvor.meta.v1.BootMark
+	(*metapb.DirectorySummary)(nil), // 86: miruvor.meta.v1.DirectorySummary
+	(*metapb.Store)(nil),            // 87: miruvor.meta.v1.Store
+	(*metapb.DurabilityPlan)(nil),   // 88: miruvor.meta.v1.DurabilityPlan
+	(*metapb.Epoch)(nil),            // 89: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 90: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),            // 91: miruvor.meta.v1.Fence
+	(*EarlyExpiry)(nil),             // 92: miruvor.pd.v1.EarlyExpiry
+	(*Redating)(nil),                // 93: miruvor.pd.v1.Redating
+	(*KeptCopy)(nil),                // 94: miruvor.pd.v1.KeptCopy
+	(metapb.LeaseStage)(0),          // 95: miruvor.meta.v1.LeaseStage
+	(*VerifyReport)(nil),            // 96: miruvor.pd.v1.VerifyReport
+	(*KeptCall)(nil),                // 97: miruvor.pd.v1.KeptCall
+	(*metapb.Shard)(nil),            // 98: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 99: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 100: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 101: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 102: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 103: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 104: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 105: miruvor.pd.v1.Authentication
+	(*AnswerKeptCallRequest)(nil),   // 106: miruvor.pd.v1.AnswerKeptCallRequest
+	(*AnswerKeptCallResponse)(nil),  // 107: miruvor.pd.v1.AnswerKeptCallResponse
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	5,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	62,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	81,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
-	53,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	82,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	83,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	77,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	84,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
-	74,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	85,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
+	63,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	82,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
+	54,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	83,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	84,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	78,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	85,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	75,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	86,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
 	8,   // 10: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	86,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	87,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	87,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	88,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
 	0,   // 13: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	88,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	89,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	89,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	90,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
 	24,  // 16: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
 	24,  // 17: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	90,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	91,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
 	21,  // 19: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
 	22,  // 20: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
 	18,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
 	20,  // 22: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
 	17,  // 23: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
-	91,  // 24: miruvor.pd.v1.ReplicaReport.early_expiries:type_name -> miruvor.pd.v1.EarlyExpiry
-	92,  // 25: miruvor.pd.v1.ReplicaReport.redating:type_name -> miruvor.pd.v1.Redating
+	92,  // 24: miruvor.pd.v1.ReplicaReport.early_expiries:type_name -> miruvor.pd.v1.EarlyExpiry
+	93,  // 25: miruvor.pd.v1.ReplicaReport.redating:type_name -> miruvor.pd.v1.Redating
 	1,   // 26: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
 	19,  // 27: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
 	23,  // 28: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
-	28,  // 29: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	27,  // 30: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	26,  // 31: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	93,  // 32: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
-	82,  // 33: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	94,  // 34: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
-	9,   // 35: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	16,  // 36: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	25,  // 37: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	74,  // 38: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	95,  // 39: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	31,  // 40: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	86,  // 41: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	14,  // 42: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	87,  // 43: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	74,  // 44: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	96,  // 45: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
-	97,  // 46: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	33,  // 47: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	34,  // 48: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	35,  // 49: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	36,  // 50: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	38,  // 51: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	39,  // 52: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	41,  // 53: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	40,  // 54: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	98,  // 55: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	43,  // 56: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	44,  // 57: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	45,  // 58: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	46,  // 59: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	47,  // 60: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	48,  // 61: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	32,  // 62: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	42,  // 63: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
-	90,  // 64: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	37,  // 65: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,   // 66: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	90,  // 67: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	99,  // 68: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	88,  // 69: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	89,  // 70: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	49,  // 71: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	49,  // 72: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	50,  // 73: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	86,  // 74: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	53,  // 75: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	100, // 76: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	54,  // 77: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	27,  // 78: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	101, // 79: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	58,  // 80: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	57,  // 81: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
-	56,  // 82: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
-	55,  // 83: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
-	3,   // 84: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
-	78,  // 85: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
-	79,  // 86: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
-	8,   // 87: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	87,  // 88: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	53,  // 89: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	62,  // 90: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	73,  // 91: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	62,  // 92: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	62,  // 93: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	102, // 94: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	103, // 95: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	104, // 96: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	65,  // 97: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	86,  // 98: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	25,  // 99: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	68,  // 100: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	97,  // 101: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	50,  // 102: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	70,  // 103: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	69,  // 104: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	16,  // 105: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	62,  // 106: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	80,  // 107: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	9,   // 108: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	74,  // 109: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	16,  // 110: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	4,   // 111: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	9,   // 112: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	10,  // 113: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	12,  // 114: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	29,  // 115: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	51,  // 116: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	53,  // 117: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	75,  // 118: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	105, // 119: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
-	60,  // 120: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	63,  // 121: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	66,  // 122: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	71,  // 123: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	4,   // 124: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	6,   // 125: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	15,  // 126: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	11,  // 127: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	13,  // 128: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	30,  // 129: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	52,  // 130: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	59,  // 131: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	76,  // 132: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	106, // 133: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
-	61,  // 134: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	64,  // 135: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	67,  // 136: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	72,  // 137: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	6,   // 138: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	125, // [125:139] is the sub-list for method output_type
-	111, // [111:125] is the sub-list for method input_type
-	111, // [111:111] is the sub-list for extension type_name
-	111, // [111:111] is the sub-list for extension extendee
-	0,   // [0:111] is the sub-list for field type_name
+	29,  // 29: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	28,  // 30: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	27,  // 31: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
+	94,  // 32: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
+	26,  // 33: miruvor.pd.v1.StoreStats.process:type_name -> miruvor.pd.v1.ProcessUsage
+	83,  // 34: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	95,  // 35: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
+	9,   // 36: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	16,  // 37: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	25,  // 38: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	75,  // 39: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	96,  // 40: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	32,  // 41: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	87,  // 42: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	14,  // 43: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	88,  // 44: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	75,  // 45: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	97,  // 46: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
+	98,  // 47: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	34,  // 48: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	35,  // 49: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	36,  // 50: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	37,  // 51: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	39,  // 52: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	40,  // 53: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	42,  // 54: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	41,  // 55: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	99,  // 56: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	44,  // 57: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	45,  // 58: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	46,  // 59: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	47,  // 60: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	48,  // 61: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	49,  // 62: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	33,  // 63: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	43,  // 64: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
+	91,  // 65: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	38,  // 66: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 67: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	91,  // 68: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	100, // 69: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	89,  // 70: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	90,  // 71: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	50,  // 72: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	50,  // 73: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	51,  // 74: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	87,  // 75: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	54,  // 76: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	101, // 77: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	55,  // 78: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	28,  // 79: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	102, // 80: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	59,  // 81: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	58,  // 82: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
+	57,  // 83: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
+	56,  // 84: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
+	3,   // 85: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
+	79,  // 86: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
+	80,  // 87: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
+	8,   // 88: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	88,  // 89: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	54,  // 90: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	63,  // 91: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	74,  // 92: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	63,  // 93: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	63,  // 94: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	103, // 95: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	104, // 96: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	105, // 97: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	66,  // 98: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	87,  // 99: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	25,  // 100: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	69,  // 101: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	98,  // 102: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	51,  // 103: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	71,  // 104: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	70,  // 105: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	16,  // 106: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	63,  // 107: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	81,  // 108: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	9,   // 109: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	75,  // 110: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	16,  // 111: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	4,   // 112: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	9,   // 113: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	10,  // 114: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	12,  // 115: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	30,  // 116: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	52,  // 117: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	54,  // 118: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	76,  // 119: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	106, // 120: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
+	61,  // 121: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	64,  // 122: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	67,  // 123: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	72,  // 124: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	4,   // 125: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	6,   // 126: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	15,  // 127: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	11,  // 128: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	13,  // 129: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	31,  // 130: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	53,  // 131: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	60,  // 132: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	77,  // 133: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	107, // 134: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
+	62,  // 135: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	65,  // 136: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	68,  // 137: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	73,  // 138: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	6,   // 139: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	126, // [126:140] is the sub-list for method output_type
+	112, // [112:126] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -7134,7 +7232,7 @@ func file_pdpb_pd_proto_init() {
 	file_pdpb_process_proto_init()
 	file_pdpb_time_proto_init()
 	file_pdpb_verify_proto_init()
-	file_pdpb_pd_proto_msgTypes[27].OneofWrappers = []any{
+	file_pdpb_pd_proto_msgTypes[28].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
 		(*Order_Form)(nil),
 		(*Order_Create)(nil),
@@ -7153,15 +7251,15 @@ func file_pdpb_pd_proto_init() {
 		(*Order_Suspend)(nil),
 		(*Order_MakeRoom)(nil),
 	}
-	file_pdpb_pd_proto_msgTypes[37].OneofWrappers = []any{}
-	file_pdpb_pd_proto_msgTypes[61].OneofWrappers = []any{}
+	file_pdpb_pd_proto_msgTypes[38].OneofWrappers = []any{}
+	file_pdpb_pd_proto_msgTypes[62].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   77,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

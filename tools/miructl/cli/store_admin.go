@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
@@ -174,6 +175,11 @@ func (v oneStoreView) show(out io.Writer) {
 		{"disk", bytesText(v.AvailableBytes) + " free of " + bytesText(v.CapacityBytes)},
 		{"log", bytesText(v.LogBytes) + " of " + bytesText(v.LogLimitBytes)},
 		{"replicas", fmt.Sprintf("%d, leads %d", v.Replicas, v.Leaders)},
+	}
+	if p := v.Process; p != nil {
+		uptime := (time.Duration(p.UptimeMs) * time.Millisecond).Truncate(time.Second)
+		rows = append(rows, table.Row{"version", p.Version}, table.Row{"last report", fmt.Sprintf("up for %v, using %.2f cores and %s of memory",
+			uptime, p.CPUCores, bytesText(p.ResidentBytes))})
 	}
 	fmt.Fprintf(out, "store %d\n\n", v.ID)
 	grid(out, nil, rows)

@@ -36,7 +36,7 @@ const (
 var allowedFields = byField(map[rule]string{
 	keep: `ClusterStatusResponse.mode Finding.kind StoreProblem.kind ObservedMode.name HashRange.first HashRange.last
 		Operator.by Operator.from Operator.to Split.by Scheduler.name Setting.name Setting.default_value
-		Authorities.chain Authorities.trusted`,
+		Authorities.chain Authorities.trusted ProcessUsage.version`,
 	asAddress: `ClusterStatusResponse.pd_leader ClusterStatusResponse.pds Finding.router Store.addr Store.metrics_addr
 		RouterReport.grpc_addr RouterReport.redis_addr RouterReport.http_addr RouterReport.metrics_addr RouterReport.peer_addr
 		RouterReport.etcd_addr DriverLink.addr`,
