@@ -84,6 +84,7 @@ func TestEveryAdministrativeCallCanBeRepeatedAtANewLeader(t *testing.T) {
 		&pdpb.ListStoresRequest{},
 		&pdpb.ListShardsRequest{},
 		&pdpb.ListOperatorsRequest{},
+		&pdpb.ListEventsRequest{},
 		&pdpb.ListSchedulersRequest{},
 		&pdpb.ListTransactionsRequest{},
 		&pdpb.ListNamespacesRequest{},

@@ -97,7 +97,7 @@ func TestEveryCallIsAuthorizedAtTheLeaderAndThroughAFollower(t *testing.T) {
 
 	const (
 		internal = " Register Heartbeat WatchRoutes AttachRouter OfferRecords AnswerKeptCall ReplaceStore CheckRebuilt"
-		view     = " WhoAmI ListNamespaces ClusterStatus ListStores ListShards PlanBalance ListOperators ListSchedulers Why GetConfig"
+		view     = " WhoAmI ListNamespaces ClusterStatus ListStores ListShards PlanBalance ListOperators ListEvents ListSchedulers Why GetConfig"
 	)
 	basic := func(user, password string) []string {
 		return []string{client.AuthorizationKey, dial.Header(user, password, "")}

@@ -202,6 +202,10 @@ func (c *coordinator) loadRecords(ctx context.Context) error {
 		return err
 	}
 	c.applyDurability(durability)
+	// A split may have begun under an earlier leader, or have begun or ended by a write whose response was lost.
+	for _, parent := range c.splitRecords() {
+		c.recordSplitEvent(parent)
+	}
 	c.stale = false
 	c.notifyStreams()
 	return nil

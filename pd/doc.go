@@ -4,15 +4,16 @@
 //   - pd/cluster holds the state from the stores' reports.
 //   - pd/schedule has the schedulers.
 //   - pd/health finds issues with stores and shards.
+//   - pd/events keeps the list of recent issues and operations.
 //
 // Every Server accepts calls, but only the leader has state. The other servers forward calls to the leader, or return
 // its address. One period as leader is called a term. When a term ends, the server loses its streams, its view of the
 // cluster and its right to write.
 //
-// Goroutines of a Server: one campaigns and, while it leads, runs the coordinator; one follows the election; one
-// watches the embedded etcd; two accept calls and metrics; one waits for the end. gRPC adds one per call. Each
-// heartbeat, router or forwarded stream has one more that receives. A term's view is guarded by a mutex that is never
-// held during I/O.
+// Goroutines of a Server: one campaigns and, while it leads, runs the coordinator; one records the events of a
+// term; one follows the election; one watches the embedded etcd; two accept calls and metrics; one waits for the end.
+// gRPC adds one per call. Each heartbeat, router or forwarded stream has one more that receives. A term's view is
+// guarded by a mutex that is never held during I/O.
 //
 // The driver never calls a store: instructions travel in heartbeat responses. No client read or write waits for the
 // driver. This package must not import kvnode, router, or any shard package except shard/partition.
@@ -42,6 +43,7 @@
 //	disk threshold, replicas per store, moves at once  placement/rules.go
 //	how often schedulers run; a step's timeout         limits.go; operation/limits.go
 //	an issue of cluster health                         health/, schedule/issues.go; health.go collects all
+//	`miructl cluster events`                           events/; events.go feeds and saves it
 //	when the driver's own disk is low                  diskguard.go
 //	`miructl pd recover`; `pd remove`                  rebuild*.go, rebuild/; drivers_remove.go
 //	the tests of the drivers' connections              drivers_links.go

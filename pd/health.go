@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// clusterStatus returns a summary of the cluster and all its health issues. `miructl cluster health`, the metrics and
-// the alerts all get their issues from here.
+// clusterStatus returns a summary of the cluster and all its health issues. `miructl cluster health`, the metrics, the
+// alerts and the events all get their issues from here.
 func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, s.config.reviewTimeout)
 	defer cancel()
@@ -21,6 +21,12 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 		c.refresh()
 		return nil
 	})
+	return s.lastStatus(t, t.seesDifferingKeys(principalOf(ctx)))
+}
+
+// lastStatus is like clusterStatus, but does not wait for the coordinator, whose issues may be a second old. If withKeys
+// is set, the issues name the keys in which replicas differ.
+func (s *Server) lastStatus(t *term, withKeys bool) *pdpb.ClusterStatusResponse {
 	var status *pdpb.ClusterStatusResponse
 	mode := t.modeName()
 	t.withView(func(v *cluster.View) {
@@ -41,7 +47,7 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 	if t.copies.outdated {
 		health.AddIssues(status, []health.Issue{outdatedIssue})
 	}
-	health.AddIssues(status, t.findDifferences(principalOf(ctx)))
+	health.AddIssues(status, t.findDifferences(withKeys))
 	addBackups(status, *t.backups.all.Load(), time.Now())
 	t.backups.processes.addTo(status, time.Now())
 	addMode(status, mode)

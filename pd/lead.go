@@ -65,6 +65,7 @@ func (s *Server) leadOnce(ctx context.Context) error {
 	t.updateDrivers(s)
 	s.metrics.terms.Inc()
 	t.log.Info("leads the cluster", "cluster", t.cluster.ID)
+	go s.recordEvents(t)
 	err = c.run(ctx)
 	t.log.Info("lost leadership", "cause", err)
 	return err

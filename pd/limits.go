@@ -83,6 +83,15 @@ const (
 	linkFailedAfter = 10 * time.Second
 )
 
+// Timing for recording events (events.go).
+const (
+	// eventInterval is how often the leader looks at the cluster's health. A shorter issue can be missed.
+	eventInterval = time.Second
+	// The pause is at least eventPauseFactor times as long as the last look took, so that a large cluster spends at
+	// most 2 % of the time on it.
+	eventPauseFactor = 50
+)
+
 // Limits for answering a request for the cluster's status (health.go).
 const (
 	// defaultReviewTimeout is how long a status request waits for up-to-date health issues. The goroutine that

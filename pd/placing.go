@@ -257,6 +257,7 @@ func (c *coordinator) startOperation(ctx context.Context, op *operation.Operatio
 		return meta.Refuse("%v", err)
 	}
 	c.metrics.operations.WithLabelValues(op.By, "begun").Inc()
+	c.events.BeginOperation(c.described(op, nil), op.By == operation.Admin, now)
 	c.log.Info("operation started", "number", op.Number, "shard", op.Shard, "by", op.By, "from", op.From, "to", op.To, "why", op.Why)
 	return nil
 }
@@ -280,6 +281,7 @@ func (c *coordinator) reserveNumbers(ctx context.Context) error {
 
 func (c *coordinator) logEnd(r operation.Record) {
 	c.metrics.operations.WithLabelValues(r.By, r.Outcome.String()).Inc()
+	c.events.EndOperation(r.Number, failureOf(r), r.Ended)
 	c.log.Info("operation ended", "number", r.Number, "shard", r.Shard, "outcome", r.Message(), "after", r.Ended.Sub(r.Began).Round(time.Millisecond))
 }
 

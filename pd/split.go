@@ -102,6 +102,7 @@ func (c *coordinator) writeSplit(ctx context.Context, step cluster.SplitStep) er
 		c.placing.splitting = v.Splitting()
 	})
 	c.logSplit(parent.Shard.Shard, step.Parent)
+	c.recordSplitEvent(step.Parent)
 	c.notifyStreams()
 	return nil
 }

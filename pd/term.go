@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/events"
 	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 )
@@ -60,6 +61,7 @@ type term struct {
 	timeResetAsked  atomic.Pointer[time.Time]
 	copies          storeCopies
 	offers          storeOffers
+	events          events.Log
 
 	mu sync.Mutex
 	// view is the driver's in-memory state of the cluster. It is guarded by mu, which is never held during I/O.
@@ -116,6 +118,9 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 		return nil, err
 	}
 	if err := t.mode.load(ctx, metaTerm); err != nil {
+		return nil, err
+	}
+	if err := t.loadEvents(ctx, s.config.Name); err != nil {
 		return nil, err
 	}
 	verifications, err := metaTerm.ReadVerifications(ctx)

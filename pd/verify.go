@@ -94,10 +94,13 @@ func (t *term) advanceVerification(ctx context.Context) error {
 	return nil
 }
 
-// findDifferences returns health issues for the replicas whose data differs from the rest of their shard. The issues
-// name the affected keys only if the caller p may administer the cluster.
-func (t *term) findDifferences(p principal) (issues []health.Issue) {
-	withKeys := (!t.policy.Load().Enabled() && !p.ofNamespace()) || p.owner || (p.user != nil && p.user.Administers())
+// seesDifferingKeys reports whether health may name the keys in which replicas differ. Only administrators see them.
+func (t *term) seesDifferingKeys(p principal) bool {
+	return (!t.policy.Load().Enabled() && !p.ofNamespace()) || p.owner || (p.user != nil && p.user.Administers())
+}
+
+// findDifferences returns health issues for the replicas whose data differs from the rest of their shard.
+func (t *term) findDifferences(withKeys bool) (issues []health.Issue) {
 	t.withVerifier(func(x *cluster.Verifier) { issues = health.DifferenceIssues(x.Differences(), withKeys) })
 	return issues
 }

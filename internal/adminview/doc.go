@@ -10,6 +10,6 @@
 //	the summary; its level and fixed settings   cluster.go; level.go, settled.go
 //	a store; a shard; an operation; `why`       store.go; shard.go; operation.go; why.go
 //	rates of shards; an operation's effect      hot.go; change.go
-//	open transactions                           txn.go
+//	open transactions; events                   txn.go; event.go
 //	the text of an issue                        package pd
 package adminview

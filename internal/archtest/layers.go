@@ -20,7 +20,7 @@ var layers = [][]string{
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks", "kvnode/pdcopy", "kvnode/kept", "kvnode/localspace",
 		"router/routing", "router/internal", "router/client",
-		"pd/client", "pd/cluster", "pd/health", "pd/placement", "pd/operation", "pd/schedule", "pd/meta", "pd/rebuild",
+		"pd/client", "pd/cluster", "pd/health", "pd/placement", "pd/operation", "pd/schedule", "pd/meta", "pd/rebuild", "pd/events",
 	},
 	{"kvnode", "router", "pd"},
 	{"kvnode/cmd", "router/cmd", "pd/cmd", "tools", "docs/examples"},

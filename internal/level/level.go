@@ -100,6 +100,8 @@ const (
 	Freezes Level = 15
 	// Etcd lets a namespace be an etcd, whose records one command writes.
 	Etcd Level = 15
+	// Events lets the placement driver store its list of recent events, so that the next leader has it.
+	Events Level = 15
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Ancestry

@@ -68,6 +68,7 @@ var audiences = map[string]Audience{
 	pdpb.PD_ListShards_FullMethodName:            ForMonitors,
 	pdpb.Placement_PlanBalance_FullMethodName:    ForMonitors,
 	pdpb.Placement_ListOperators_FullMethodName:  ForMonitors,
+	pdpb.Placement_ListEvents_FullMethodName:     ForMonitors,
 	pdpb.Placement_ListSchedulers_FullMethodName: ForMonitors,
 	pdpb.Placement_Why_FullMethodName:            ForMonitors,
 	pdpb.Placement_GetConfig_FullMethodName:      ForMonitors,

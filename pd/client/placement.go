@@ -57,6 +57,11 @@ func (p Placement) ListOperators(ctx context.Context, history uint32) (*pdpb.Lis
 	return placement(ctx, p, "list operators", pdpb.PlacementClient.ListOperators, &pdpb.ListOperatorsRequest{History: history})
 }
 
+// ListEvents lists the health entries, operations and elections of the last days.
+func (p Placement) ListEvents(ctx context.Context) (*pdpb.ListEventsResponse, error) {
+	return placement(ctx, p, "list events", pdpb.PlacementClient.ListEvents, &pdpb.ListEventsRequest{})
+}
+
 // CancelOperator cancels a running operation. If the request has an operation number, CancelOperator adds the
 // operation's shard to it. A new leading driver renumbers the operations, but can still find this one by its shard.
 func (p Placement) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequest) error {

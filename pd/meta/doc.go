@@ -24,6 +24,7 @@
 //	stored settings; users and roles               config.go; access.go
 //	the stores' copies; a rebuild from them        rebuild_copy.go; rebuild_image.go, rebuild.go
 //	the stop grant, the list of routers            processes.go
+//	the list of recent events                      events.go
 //	the unit of the stores' weights                weights.go
 //	how long a stop grant lasts                    pd/cluster/limits.go
 //	the election; its lease time                   election.go; pd/config.go

@@ -64,6 +64,8 @@ const (
 	// callsKey makes retries of admin calls safe. It holds the target that the driver chose for each recent call, such
 	// as the destination store of a move. The prefix keeps this key out of the stores' backup copies of etcd.
 	callsKey = electionPrefix + "-calls"
+	// eventPrefix begins the key of each recent event. The stores' copies must not have these keys, which get deleted.
+	eventPrefix = electionPrefix + "-events/"
 	// relocationKey records the last change of the drivers' addresses.
 	relocationKey = root + "relocation"
 )
@@ -71,6 +73,8 @@ const (
 // IDs are padded with zeros, so that etcd sorts the keys in numerical order.
 func storeKey(id ident.StoreID) string { return fmt.Sprintf("%s%010d", storePrefix, uint64(id)) }
 func shardKey(id ident.ShardID) string { return fmt.Sprintf("%s%020d", shardPrefix, uint64(id)) }
+
+func eventKey(id uint64) string { return fmt.Sprintf("%s%020d", eventPrefix, id) }
 
 func directoryKey(id string) string { return directoryPrefix + id }
 

@@ -23,7 +23,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const viewingCalls = " WhoAmI ListNamespaces ClusterStatus ListStores ListShards PlanBalance ListOperators ListSchedulers Why GetConfig"
+const viewingCalls = " WhoAmI ListNamespaces ClusterStatus ListStores ListShards PlanBalance ListOperators ListEvents ListSchedulers Why GetConfig"
 
 // beginBehindTunnel starts a cluster whose advertised addresses lead nowhere, as for a client outside
 // of its network.

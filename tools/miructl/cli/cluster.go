@@ -36,7 +36,7 @@ func newCluster(e *env) *cobra.Command {
 		},
 	}
 	return group("cluster", "Set up and inspect a cluster", status, newHealth(e), newClusterCheck(e), newClusterReport(e), newClusterVerify(e),
-		newLevel(e), newMode(e), newForgetRouter(e), newAcceptDrivers(e), newResetTime(e),
+		newClusterEvents(e), newLevel(e), newMode(e), newForgetRouter(e), newAcceptDrivers(e), newResetTime(e),
 		newClusterInit(e), newClusterInstall(e), newDescribeMachine(e), newAdopt(e),
 		newAddMachine(e), newMoveMachine(e), newReplaceMachine(e), newRetireMachine(e), newClusterCombine(e), newClusterSeparate(e),
 		newRenew(e), newRotateCA(e), newRotateBackupKey(e))
