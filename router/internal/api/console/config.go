@@ -22,6 +22,7 @@ type Driver interface {
 	ListStores(ctx context.Context) (*pdpb.ListStoresResponse, error)
 	ListShards(ctx context.Context, shards ...ident.ShardID) (*pdpb.ListShardsResponse, error)
 	ListOperators(ctx context.Context, history uint32) (*pdpb.ListOperatorsResponse, error)
+	ListEvents(ctx context.Context) (*pdpb.ListEventsResponse, error)
 	ListNamespaces(ctx context.Context) (*pdpb.ListNamespacesResponse, error)
 	Why(ctx context.Context, req *pdpb.WhyRequest) (*pdpb.WhyResponse, error)
 	ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error)

@@ -25,7 +25,7 @@ import (
 //  4. The caller must have the role that the route needs. A change to the cluster also needs Options.Actions, so that
 //     the console does not bypass a firewall around the driver by default.
 //  5. The console calls the driver in the caller's name, so the driver checks and audits the call too. The router
-//     uses its own name only to fill its caches of the cluster's state and namespaces.
+//     uses its own name only to fill its caches of the cluster's state, events and namespaces.
 //
 // The page's static files hold nothing about the cluster, and need no check.
 type Console struct {
@@ -33,6 +33,7 @@ type Console struct {
 	sessions      *sessions
 	snapshots     *snapshots
 	namespaceList namespaceList
+	eventList     eventList
 	traffic       *traffic
 	// These limit the rate of the console's calls to the placement driver. "explanations" covers requests to explain
 	// scheduling decisions, and "actions" covers changes to the cluster. With one shared limit, many requests for

@@ -14,6 +14,7 @@
 //	login; the number and lifetime of sessions    login.go; sessions.go
 //	how often the placement driver is asked       snapshot.go
 //	what the page gets to know of the cluster     state.go; internal/adminview
+//	the list of events                            events.go
 //	the samples behind the charts                 traffic.go
 //	an action; load and client connections        actions.go; load.go
 //	what the Keys page offers; an etcd's keys     keyspace.go; etcd.go

@@ -154,6 +154,7 @@ type fakeCluster struct {
 	trouble  error
 	failure  error // of the calls that are made for a user
 	findings []*pdpb.Finding
+	events   []*pdpb.Event
 	missing  []*loadpb.MissingRouter // of KillClients
 	served   uint64
 }
@@ -210,6 +211,11 @@ func (c *fakeCluster) ListShards(context.Context, ...ident.ShardID) (*pdpb.ListS
 
 func (*fakeCluster) ListOperators(context.Context, uint32) (*pdpb.ListOperatorsResponse, error) {
 	return &pdpb.ListOperatorsResponse{}, nil
+}
+
+func (c *fakeCluster) ListEvents(ctx context.Context) (*pdpb.ListEventsResponse, error) {
+	c.note(ctx, "ListEvents", nil)
+	return &pdpb.ListEventsResponse{Events: c.events, Persistent: true}, c.failure
 }
 
 func (c *fakeCluster) Why(ctx context.Context, req *pdpb.WhyRequest) (*pdpb.WhyResponse, error) {

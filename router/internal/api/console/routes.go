@@ -36,6 +36,7 @@ func (c *Console) routes() []route {
 		{"DELETE", "session", forAll, c.logout},
 
 		{"GET", "cluster", forMonitors, c.cluster},
+		{"GET", "events", forMonitors, c.events},
 		{"GET", "shards/{id}", forMonitors, c.shard},
 		{"GET", "shards/{id}/why", forMonitors, c.whyShard},
 		{"GET", "stores/{id}/why", forMonitors, c.whyStore},

@@ -26,6 +26,7 @@ func examples() []example {
 		{"POST", "session", `{"user":"admin","secret":"admin-secret"}`, forAll},
 		{"DELETE", "session", "", forAll},
 		{"GET", "cluster", "", forMonitors},
+		{"GET", "events", "", forMonitors},
 		{"GET", "shards/1", "", forMonitors},
 		{"GET", "shards/1/why", "", forMonitors},
 		{"GET", "stores/1/why", "", forMonitors},
@@ -131,7 +132,7 @@ func (f *fixture) wantServed(e example, user string, changes []change) {
 		f.t.Errorf("%s: status %d: %s", e.path, w.Code, w.Body)
 	}
 	for _, call := range f.cluster.called() {
-		if call.name != "ClusterStatus" && !slices.Equal(call.users, []string{user}) {
+		if call.name != "ClusterStatus" && call.name != "ListEvents" && !slices.Equal(call.users, []string{user}) {
 			f.t.Errorf("%s: %s was called for %q, want %q", e.path, call.name, call.users, user)
 		}
 	}

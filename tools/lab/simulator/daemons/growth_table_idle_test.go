@@ -33,7 +33,7 @@ func idleMessages() []row {
 func idleTasks() []row {
 	return []row{
 		{
-			of: `pd.Server.Run pd.Server.follow pd.Server.lead pd.Server.leadOnce pd.Server.reportToLeader pd.Server.useEtcd`,
+			of: `pd.Server.Run pd.Server.follow pd.Server.lead pd.Server.leadOnce pd.Server.recordEvents pd.Server.reportToLeader pd.Server.useEtcd`,
 		},
 		{
 			of: `router.Router.Run router.Router.attach router.Router.followSuspensions router.Router.measureQuotas router.redis.Serve

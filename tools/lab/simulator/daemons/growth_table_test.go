@@ -149,7 +149,7 @@ func administrativeRows() []row {
 				Placement/IsolateNamespace name:"one-shard" dry_run:true`,
 			grows: by{shards: work}, why: "The placement driver renews its view of all shards for each of these calls.",
 		},
-		{in: rootTenant, of: `Placement/ListTransactions`},
+		{in: rootTenant, of: `Placement/ListTransactions | Placement/ListEvents | GET /console/api/events`},
 	}
 }
 

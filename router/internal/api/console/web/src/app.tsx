@@ -1,5 +1,6 @@
 import { useEffect, useState } from "preact/hooks";
 import { hasSession, logout } from "./api";
+import { EventsPage } from "./events";
 import { capital, clock } from "./format";
 import { useRoute } from "./hooks";
 import { Icon } from "./icons";
@@ -43,7 +44,7 @@ function useTheme(): () => void {
   };
 }
 
-const allPages = ["overview", "map", "load", "keys"] as const;
+const allPages = ["overview", "map", "events", "load", "keys"] as const;
 type Page = (typeof allPages)[number];
 
 function Console({ session, toggleTheme }: { session: Session; toggleTheme(): void }) {
@@ -121,6 +122,7 @@ interface ContentProps {
 
 function Content({ page, route, session, polled: { data, error } }: ContentProps) {
   if (page === "keys") return <KeysPage route={route} session={session} />;
+  if (page === "events") return <EventsPage />;
   if (page === "load") return <LoadPage session={session} />;
   if (!data) return error ? null : <Empty>Asking the placement driver…</Empty>;
   if (page === "overview") return <OverviewPage snapshot={data} connected={!error} />;

@@ -2,6 +2,7 @@ const whole = new Intl.NumberFormat("en");
 const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 const digits = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
 const time = new Intl.DateTimeFormat("en", { timeStyle: "medium", hourCycle: "h23" });
+const dateAndTime = new Intl.DateTimeFormat("en", { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
 
 export function count(n: number): string {
   return n < 10_000 ? whole.format(n) : short.format(n);
@@ -38,6 +39,10 @@ export function percent(fraction: number): string {
 
 export function clock(ms: number): string {
   return time.format(ms);
+}
+
+export function dateAndClock(ms: number): string {
+  return dateAndTime.format(ms);
 }
 
 export function capital(text: string): string {

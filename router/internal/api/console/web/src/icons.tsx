@@ -3,6 +3,7 @@ const circle = "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18z";
 const paths = {
   overview: "M3 12h4l3-8 4 16 3-8h4",
   map: "M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z",
+  events: "M4 6h1M9 6h11M4 12h1M9 12h11M4 18h1M9 18h11",
   load: "M5 20V12M12 20V4M19 20v-11",
   keys: "M8 11a4.5 4.5 0 1 0 0 9 4.5 4.5 0 0 0 0-9zM11.3 12.3 20 4M16.5 7.5l3 3",
   good: `${circle}M8 12.5l2.8 2.8L16 9.5`,

@@ -9,7 +9,7 @@ import { DrainRow, OperationRow } from "./operations";
 import { Empty, Facts, Notice, Sentence, ShardLink, StoreLink, Table } from "./parts";
 import { usePoll } from "./poll";
 import { isAway, ShardBadge, StoreBadge } from "./status";
-import type { Operation, Replica, Session, Shard, ShardDetail, State } from "./types";
+import type { Operation, Replica, Session, Shard, ShardDetail, State, Store } from "./types";
 
 interface Props {
   id: number;
@@ -167,6 +167,7 @@ export function StorePanel({ id, state, session }: Props) {
         facts={[
           ["Address", store.addr],
           ["Last report", `${duration(store.last_report_ms_ago)} ago`],
+          ...processFacts(store),
           ["Replicas", `${count(store.replicas)}, leads ${count(store.leaders)}`],
           ["Data", size(store.bytes)],
           ["Reads/s", rate(store.reads)],
@@ -186,6 +187,20 @@ export function StorePanel({ id, state, session }: Props) {
       <Why path={`stores/${id}/why`} />
     </Panel>
   );
+}
+
+/** The last figures of a store that is away would pass for present ones, so only its version is shown. */
+function processFacts(store: Store): [string, string][] {
+  const { process } = store;
+  if (!process) return [["Version", "unknown"]];
+  if (isAway(store)) return [["Version", process.version]];
+  const allowed = process.memory_bytes > 0 ? ` of ${size(process.memory_bytes)}` : "";
+  return [
+    ["Version", process.version],
+    ["Uptime", duration(process.uptime_ms)],
+    ["CPU", `${process.cpu_cores.toFixed(2)} cores`],
+    ["Memory", size(process.resident_bytes) + allowed],
+  ];
 }
 
 function Actions({ actions, session }: { actions: Action[]; session: Session }) {

@@ -97,6 +97,8 @@ export interface Store extends Rates {
   available_bytes: number;
   log_bytes: number;
   log_limit_bytes: number;
+  /** As of the last report. An older store does not send it. */
+  process?: { version: string; uptime_ms: number; cpu_cores: number; resident_bytes: number; memory_bytes: number };
 }
 
 export type Condition = "ok" | "degraded" | "electing" | "down";
@@ -148,6 +150,26 @@ export interface Operation {
   /** Of a split. */
   children?: number[];
   change: { kind: "move" | "add" | "remove" | "transfer" | "split" | ""; from: number; to: number };
+}
+
+export interface Events {
+  events: ClusterEvent[];
+  caveat?: string;
+}
+
+export interface ClusterEvent {
+  id: number;
+  type: "issue" | "notice" | "operation" | "election";
+  what: string;
+  remark?: string;
+  began: string;
+  ended?: string;
+  end_estimated?: boolean;
+  failed?: number;
+  outage: boolean;
+  action_required: boolean;
+  store?: number;
+  shard?: number;
 }
 
 export interface Drain {
