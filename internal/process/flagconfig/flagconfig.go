@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/miruvor/miruvor/internal/text/input"
+	"github.com/miruvor/miruvor/internal/text/spelling"
 )
 
 // Prefix starts the name of each environment variable that sets a flag.
@@ -243,27 +244,9 @@ func (l *Loader) suggest(name string) string {
 	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
 	best, least := fmt.Sprintf("miruvor-%s --help lists the flags", l.section), 3
 	for _, f := range l.keys() {
-		if d := editDistance(name, f.Name); d < least {
+		if d := spelling.Distance(name, f.Name); d < least {
 			best, least = fmt.Sprintf("did you mean %s?", f.Name), d
 		}
 	}
 	return best
-}
-
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0]++
-		for j := range len(b) {
-			if a[i] != b[j] {
-				diagonal++
-			}
-			row[j+1], diagonal = min(diagonal, row[j]+1, row[j+1]+1), row[j+1]
-		}
-	}
-	return row[len(b)]
 }
