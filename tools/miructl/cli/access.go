@@ -142,7 +142,7 @@ func (e *env) showChanged(cmd *cobra.Command, changed changedView, unconfirmed [
 
 // readAccess builds a subcommand that fetches the access policy, and lets the callback print it.
 func (e *env) readAccess(use, short string, show func(*cobra.Command, *pdpb.AccessPolicy) error) *cobra.Command {
-	cmd := &cobra.Command{
+	return &cobra.Command{
 		Use: use, Short: short, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -154,10 +154,6 @@ func (e *env) readAccess(use, short string, show func(*cobra.Command, *pdpb.Acce
 			})
 		},
 	}
-	if use == "ls" {
-		cmd.Aliases = []string{"list"}
-	}
-	return cmd
 }
 
 // onUser returns a function that finds the named user in an access policy, and passes that user to the callback. The

@@ -70,7 +70,6 @@ func newAuthEnable(e *env) *cobra.Command {
 		Use: "enable", Short: "Require credentials from all clients", Args: cobra.NoArgs,
 		Long: `Require credentials from all clients, also on open connections. Run it with the
 credentials of an administrator, which proves that you will not be locked out.`,
-		Example: "  miructl user add admin --role admin\n  miructl auth enable --user admin",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			me, err := e.WhoAmI(cmd.Context())
 			if err != nil {

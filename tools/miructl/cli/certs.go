@@ -68,9 +68,8 @@ func (c *certs) newIssue() *cobra.Command {
 	)
 	node := &cobra.Command{
 		Use: "node HOST...", Short: "Issue or renew the certificate of a machine's store, router and placement driver",
-		Long:    "HOST is a DNS name or IP address that peers or clients connect to. Loopback is always included.",
-		Example: "  miructl certs issue node 10.0.0.1 kv1.example.com --name node1",
-		Args:    cobra.MinimumNArgs(1),
+		Long: "HOST is a DNS name or IP address that peers or clients connect to. Loopback is always included.",
+		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, hosts []string) error {
 			template, err := authority.Node(hosts...)
 			if err != nil {

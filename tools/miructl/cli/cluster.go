@@ -35,11 +35,15 @@ func newCluster(e *env) *cobra.Command {
 			})
 		},
 	}
-	return group("cluster", "Set up and inspect a cluster", status, newHealth(e), newClusterCheck(e), newClusterReport(e), newClusterVerify(e),
-		newClusterEvents(e), newLevel(e), newMode(e), newForgetRouter(e), newAcceptDrivers(e), newResetTime(e),
-		newClusterInit(e), newClusterInstall(e), newDescribeMachine(e), newAdopt(e),
-		newAddMachine(e), newMoveMachine(e), newReplaceMachine(e), newRetireMachine(e), newClusterCombine(e), newClusterSeparate(e),
-		newRenew(e), newRotateCA(e), newRotateBackupKey(e))
+	cmd := group("cluster", "Set up and inspect a cluster")
+	addSection(cmd, "Inspect", status, newHealth(e), newClusterEvents(e), newClusterCheck(e), newClusterReport(e), newClusterVerify(e), newLevel(e),
+		newDescribeMachine(e))
+	addSection(cmd, "Set up", newClusterInit(e), newClusterInstall(e), newAdopt(e))
+	addSection(cmd, "Change machines", newAddMachine(e), newMoveMachine(e), newReplaceMachine(e), newRetireMachine(e),
+		newClusterCombine(e), newClusterSeparate(e))
+	addSection(cmd, "Renew certificates and keys", newRenew(e), newRotateCA(e), newRotateBackupKey(e))
+	addSection(cmd, "Intervene", newMode(e), newForgetRouter(e), newAcceptDrivers(e), newResetTime(e))
+	return cmd
 }
 
 func newForgetRouter(e *env) *cobra.Command {

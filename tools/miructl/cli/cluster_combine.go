@@ -15,16 +15,14 @@ func newClusterCombine(e *env) *cobra.Command {
 		Short: "Run the router of a machine in the process of its store",
 		Long: `Move the router into the store's process, with its ports, settings and memory.
 Requests to that store then need no socket, but the two restart and fail together.`,
-		Example: "  miructl cluster combine 10.0.0.2 --ssh",
 	})
 }
 
 func newClusterSeparate(e *env) *cobra.Command {
 	return switchCommand(e, bundle.Separate, &cobra.Command{
-		Use:     "separate {HOST... | --all}",
-		Short:   "Run the router of a combined machine in its own process",
-		Long:    `Move the router out of the store's process, with its ports, settings and memory.`,
-		Example: "  miructl cluster separate --all --ssh",
+		Use:   "separate {HOST... | --all}",
+		Short: "Run the router of a combined machine in its own process",
+		Long:  `Move the router out of the store's process, with its ports, settings and memory.`,
 	})
 }
 

@@ -32,8 +32,7 @@ zones, each machine counts as a zone of its own.
 Run again with the same hosts, it keeps the authority and the secrets, and applies
 --backup, --cert-host and --etcd. The keys for a backup in S3 come from
 AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`,
-		Example: "  miructl cluster init 10.0.0.1=a 10.0.0.2=b 10.0.0.3=c --backup s3://backups/prod",
-		Args:    cobra.ArbitraryArgs,
+		Args: cobra.ArbitraryArgs,
 	}
 	var o bundle.Options
 	c, s3Options := newPlanChange(e, cmd), addS3ServerFlags(cmd)

@@ -29,8 +29,7 @@ It refuses the bundle of another machine, and a machine with another cluster's d
 It fails if a service that it starts does not stay up. A later bundle of the same
 cluster keeps your edits or is refused, and restarts daemons only for a new address
 or after cluster combine or separate.`,
-		Example: "  ssh root@10.0.0.2 miructl cluster install - <miruvor-cluster/10.0.0.2.bundle",
-		Args:    cobra.ExactArgs(1),
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			b, err := readBundle(cmd, args[0])
 			if err != nil {

@@ -19,7 +19,7 @@ import (
 
 func newConfig(e *env) *cobra.Command {
 	get := &cobra.Command{
-		Use: "get [NAME]", Short: "Show the settings of the cluster, or one of them", Args: cobra.MaximumNArgs(1),
+		Use: "get [NAME]", Aliases: []string{"ls"}, Short: "Show the settings of the cluster, or one of them", Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.Placement().GetConfig(ctx)

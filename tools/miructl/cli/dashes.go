@@ -52,11 +52,14 @@ func withDashes(cmd *cobra.Command, args []string) (string, bool) {
 		}
 	}
 	path := strings.Fields(cmd.CommandPath())
-	verbs := path[1:]
-	if len(data) < len(verbs) || !slices.Equal(data[:len(verbs)], verbs) {
+	verbs := len(path) - 1
+	if len(data) < verbs {
 		return "", false
 	}
-	data = data[len(verbs):]
+	if named, _, _ := cmd.Root().Find(data[:verbs]); named != cmd {
+		return "", false
+	}
+	data = data[verbs:]
 	dashed := slices.ContainsFunc(data, func(arg string) bool { return len(arg) > 1 && arg[0] == '-' })
 	if !dashed || cmd.ValidateArgs(data) != nil {
 		return "", false

@@ -9,10 +9,14 @@
 // bundle and rollout for machines; playground for a local cluster. Package admin connects to the cluster.
 //
 // A command's flags, view and table are in the file of its name, such as user.go or kv_scan.go,
-// except as listed here.
+// except as listed here. A new command needs an example if it takes arguments, and a place in readOnlyCommands or in
+// the tests' changingCommands.
 //
 //	to change                                        edit
 //	the list of commands; global flags               root.go; env.go, profile.go
+//	synonyms, the first commands; examples           help.go; examples.txt
+//	which commands only read; suggestions            help_suggest.go
+//	what a wrong command line prints                 help_mistakes.go, dashes.go
 //	exit codes; table style, sizes, JSON, YAML       tools/miructl/exit; output.go
 //	progress bars; confirmations                     dialog.go; confirm.go
 //	`cluster status`; `cluster health`               cluster.go; health.go

@@ -44,12 +44,12 @@ until it is discarded. Unreadable files of a former Raft log are listed too.`,
 
 func newKeptDiscard(e *env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "discard STORE COPY...",
-		Short: "Delete kept copies for good",
+		Use:     "discard STORE COPY...",
+		Aliases: []string{"rm"},
+		Short:   "Delete kept copies for good",
 		Long: `Delete copies that a store keeps. The writes that only they hold are then lost,
 unless miructl kept backup has saved them.`,
-		Example: "  miructl kept discard 2 shard-1.7",
-		Args:    cobra.MinimumNArgs(2),
+		Args: cobra.MinimumNArgs(2),
 	}
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -26,7 +26,6 @@ The copy stays on its store. A failed or interrupted backup removes its files.
 Exit code 7: the backup was made, but lacks what the copy holds in damaged blocks or
 records, or the other values of a kept replica inside a directory. Save such a
 replica separately, with a COPY such as set-aside.1/shard-1.7.` + locationHelp,
-		Example: "  miructl kept backup 2 shard-1.7 /backups/kept",
 		Args: cobra.MatchAll(cobra.ExactArgs(3), func(cmd *cobra.Command, args []string) error {
 			return noPipe(cmd, args[2:])
 		}),

@@ -37,8 +37,7 @@ func newKVDelRange(e *env) *cobra.Command {
 		Short: "Remove the keys with a prefix or between bounds",
 		Long: `Remove the keys with a prefix or between bounds, after a confirmation. It needs
 the right admin on them. It is not atomic: if it ends early, run it again.`,
-		Example: "  miructl kv del-range --prefix log/ --dry-run\n  miructl kv del-range --start log/2025 --end log/2026",
-		Args:    cobra.NoArgs,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := d.validate(cmd); err != nil {
 				return exit.Misuse(err)

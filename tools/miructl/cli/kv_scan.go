@@ -22,8 +22,9 @@ func newKVScan(e *env) *cobra.Command {
 	r := client.Range{WithTypes: true}
 	text := kvtext.Options{FromLine: 1}
 	cmd := &cobra.Command{
-		Use:   "scan",
-		Short: "Print records in the order of their keys",
+		Use:     "scan",
+		Aliases: []string{"ls"},
+		Short:   "Print records in the order of their keys",
 		Long: `Print records in the order of their keys, one "key<TAB>value" per line, in the
 form that kv load reads: tab, newline and backslash are \t, \n and \\, other
 bytes that a terminal cannot show are \xNN. With -o json, one object per line.

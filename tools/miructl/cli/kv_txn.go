@@ -26,8 +26,6 @@ START or END is open. A transaction with a range has no else.
 Operations: get KEY, put KEY VALUE, del KEY. The flags apply to every put.
 Prints the key and value of each get that finds a record, with a tab between.
 Exit code 6: a comparison does not hold.`,
-		Example: "  miructl kv txn if-absent '{job}owner' put '{job}owner' ann del '{job}queued' else get '{job}owner'\n" +
-			"  miructl kv txn if-prefix '{dir}files/' del '{dir}meta'",
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), func(_ *cobra.Command, args []string) error {
 			_, err := valuesInTxn(args)
 			return err

@@ -47,7 +47,6 @@ one shard, where commands keep Redis's order and cost least. Its name decides
 which, and with --own-shard no other namespace is there. With --spread it can
 outgrow a shard. miructl namespace spread does that later, while it serves.
 With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
-		Example: "  miructl namespace create shop --with-user\n  miructl namespace create k8s --etcd --with-cert miruvor-cluster",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := keyspace.CheckName(args[0]); err != nil {
 				return exit.Misuse(err)
@@ -105,7 +104,6 @@ func newNamespaceSet(e *env) *cobra.Command {
 	var history time.Duration
 	cmd := &cobra.Command{
 		Use: "set NAME", Short: "Change a namespace's keyspace events, Redis mode or pipelines, or an etcd's history", Args: cobra.ExactArgs(1),
-		Example: "  miructl namespace set shop --keyspace-events KEA",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("etcd-history") {
 				return e.setEtcdHistory(cmd, args[0], history)

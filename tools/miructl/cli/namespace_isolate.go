@@ -29,7 +29,6 @@ func newNamespaceIsolate(e *env) *cobra.Command {
 other namespaces. This takes up to two splits of its shard, during which the
 cluster serves. Each adds a shard, and shards never merge, so the command first
 says what they cost. If it ends early, run it again.`,
-		Example: "  miructl namespace isolate shop --dry-run\n  miructl namespace isolate shop",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := e.NamespaceStatus(cmd.Context(), args[0]); err != nil {
 				return err

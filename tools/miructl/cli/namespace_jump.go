@@ -25,7 +25,6 @@ Keys stay as they are, leases get their whole TTL again, and watchers list again
 
 Run it after all machines have returned to their snapshots in place. A restore,
 a recovery and a promotion cause the jump by themselves.`,
-		Example: "  miructl namespace jump --all",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if all == (len(names) > 0) {
 				return exit.Misuse(errors.New("give either the names of namespaces or --all"))

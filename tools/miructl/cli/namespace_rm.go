@@ -53,7 +53,7 @@ type removedNamespaceView struct {
 func newNamespaceRemove(e *env) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a namespace with its keys, users and tokens", Args: cobra.ExactArgs(1),
+		Use: "rm NAME", Short: "Remove a namespace with its keys, users and tokens", Args: cobra.ExactArgs(1),
 		Long: `Remove a namespace with its keys, users and tokens, after a confirmation. If the
 command ends early, the namespace stays closed to clients: run it again.`,
 		RunE: func(cmd *cobra.Command, args []string) error {

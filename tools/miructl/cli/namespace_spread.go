@@ -44,7 +44,6 @@ clients then wait briefly. Name, users, tokens, quotas, TTLs and the order of
 pipelines stay. This is final: only a restore leads back. Run it with --dry-run
 first, which lists what changes, and the recent commands that would fail. If the
 command ends early, the namespace keeps serving: run it again.`,
-		Example: "  miructl namespace spread shop --dry-run\n  miructl namespace spread shop",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			status, err := e.NamespaceStatus(cmd.Context(), args[0])
 			if err != nil {

@@ -70,7 +70,7 @@ type databaseView struct {
 
 func newNamespaceLs(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List the namespaces with their size and load", Args: cobra.NoArgs,
+		Use: "ls", Short: "List the namespaces with their size and load", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			listed, err := e.ListNamespaces(cmd.Context())
 			if err != nil {

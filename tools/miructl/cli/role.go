@@ -67,7 +67,6 @@ func newRoleChange(e *env, verb, short string, change func(*cobra.Command, *pdpb
 		Long: short + `. RIGHTS is a list of read, write and admin, with commas.
 On channels, read subscribes and write publishes. Admin includes read and write,
 and allows range deletions; with --all it administers the cluster.`,
-		Example: "  miructl role " + verb + " shop read,write shop/",
 		Args: cobra.MatchAll(cobra.RangeArgs(2, 3), func(_ *cobra.Command, args []string) error {
 			return parseGrant(&g, args[1], strings.Join(args[2:], ""), all)
 		}),

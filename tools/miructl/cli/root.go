@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os/signal"
@@ -40,6 +41,9 @@ func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader
 	root.SetContext(ctx)
 	cmd, err := execute(root)
 	if err == nil {
+		if shortPath(cmd) == "help" {
+			showSuggestions(errOut, root, cmd.Flags().Args())
+		}
 		return exit.CodeOK
 	}
 	if !exit.IsSilent(err) {
@@ -51,6 +55,10 @@ func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader
 	if !began {
 		if line, ok := withDashes(cmd, args); ok {
 			fmt.Fprintf(errOut, "Arguments that begin with a dash must follow --:\n    %s\n", line)
+		} else if errors.As(err, new(argumentsError)) {
+			showUsage(errOut, cmd)
+		} else {
+			showSuggestions(errOut, root, args)
 		}
 		return exit.CodeUsage
 	}
@@ -62,13 +70,13 @@ func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader
 func newRoot(began *bool, network dial.Func) *cobra.Command {
 	e := env{Cluster: admin.Cluster{Dial: network}}
 	root := &cobra.Command{
-		Use:   "miructl",
-		Short: "Manage a Miruvor cluster, read and write its keys, or run one locally",
-		Long: `Miructl connects to the routers or placement drivers in --endpoints. The
-address of one router is enough for every command, also through a tunnel.`,
-		Version:       version.String("miructl"),
-		SilenceErrors: true,
-		SilenceUsage:  true,
+		Use:                "miructl",
+		Short:              "Manage a Miruvor cluster, read and write its keys, or run one locally",
+		Long:               introduction,
+		Version:            version.String("miructl"),
+		SilenceErrors:      true,
+		SilenceUsage:       true,
+		DisableSuggestions: true, // see suggest
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if err := e.validate(func(warning string) { warnf(cmd, "%s", warning) }); err != nil {
 				return err
@@ -92,51 +100,28 @@ address of one router is enough for every command, also through a tunnel.`,
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	e.addFlags(root.PersistentFlags())
-	root.AddCommand(
-		newCluster(&e),
-		newStore(&e),
-		newPD(&e),
-		newShard(&e),
-		newKept(&e),
-		newOp(&e),
-		newScheduler(&e),
-		newConfig(&e),
-		newHot(&e),
-		newTop(&e),
-		newTransactions(&e),
-		newClient(&e),
-		newHalt(&e),
-		newUnhalt(&e),
-		newWatch(&e),
-		newKV(&e),
-		newBackup(&e),
-		newStandby(&e),
-		newImport(&e),
-		newExport(&e),
-		newNamespace(&e),
-		newAuth(&e),
-		newUser(&e),
-		newRole(&e),
-		newToken(&e),
-		newQuota(&e),
-		newCerts(&e),
-		newKubernetesSecrets(&e),
-		newPlayground(),
-	)
+	addCommands(root, &e)
+	completeHelp(root)
+	markArgumentErrors(root)
 	input.Command(root)
 	return root
 }
 
-// group returns a command that only holds subcommands.
-func group(use, short string, commands ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{
-		Use:   use,
-		Short: short,
-		Args:  cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cmd.Help()
-		},
+func addCommands(root *cobra.Command, e *env) {
+	const other = "Other commands"
+	addSection(root, "Data", newKV(e), newNamespace(e), newImport(e), newExport(e))
+	addSection(root, "The cluster and its load", newCluster(e), newWatch(e), newTop(e), newHot(e), newClient(e), newTransactions(e), newConfig(e))
+	addSection(root, "Stores, shards and placement", newStore(e), newShard(e), newOp(e), newScheduler(e), newHalt(e), newUnhalt(e), newPD(e))
+	addSection(root, "Backups", newBackup(e), newStandby(e), newKept(e))
+	addSection(root, "Access", newAuth(e), newUser(e), newRole(e), newToken(e), newQuota(e), newCerts(e))
+	addSection(root, other, newPlayground(), newKubernetesSecrets(e), newVersion(e))
+	root.SetHelpCommandGroupID(other)
+	root.SetCompletionCommandGroupID(other)
+}
+
+func newVersion(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use: "version", Short: "Print the version of miructl", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return e.showStatement(cmd, cmd.Root().Version) },
 	}
-	c.AddCommand(commands...)
-	return c
 }

@@ -30,8 +30,7 @@ The new shards start on the same stores; balancing spreads them.
 
 Shards never merge. Until its last step, a split can be cancelled with
 "miructl op cancel". Interrupting --wait does not cancel it.`,
-		Example: "  miructl shard split 3 --dry-run\n  miructl shard split 3 --wait --yes",
-		Args:    cobra.ExactArgs(1),
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := idOf(args[0], "shard")
 			if err != nil {

@@ -48,7 +48,7 @@ func newTokenCreate(e *env) *cobra.Command {
 
 func newTokenRevoke(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke USER NAME", Short: "Revoke a token, also for open connections", Args: cobra.ExactArgs(2),
+		Use: "revoke USER NAME", Aliases: []string{"rm"}, Short: "Revoke a token, also for open connections", Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.editAccess(cmd, "revoked token "+args[1], onUser(args[0], func(u *pdpb.User) error {
 				if !remove(&u.Tokens, func(s *pdpb.Secret) bool { return s.Id == args[1] }) {

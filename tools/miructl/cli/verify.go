@@ -26,8 +26,7 @@ it takes up to one core of each store.
 
 The exit code is 0 if all replicas are good, 6 if one is damaged or differs,
 and otherwise 7 if one could not be checked.`,
-		Example: "  miructl cluster verify\n  miructl cluster verify 3",
-		Args:    cobra.ArbitraryArgs,
+		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &pdpb.VerifyShardsRequest{}
 			for _, arg := range args {

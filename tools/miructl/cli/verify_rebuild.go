@@ -20,8 +20,7 @@ func newShardRebuild(e *env) *cobra.Command {
 		Long: `Replace the data of a replica by a snapshot of another one, and wait until that
 is done. The store keeps the old data until the snapshot is complete.
 Interrupting the command does not cancel the rebuild.`,
-		Example: "  miructl shard rebuild 3 2",
-		Args:    cobra.ExactArgs(2),
+		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.Shard, err = idOf(args[0], "shard"); err != nil {
 				return err
