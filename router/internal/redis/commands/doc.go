@@ -12,13 +12,17 @@
 // To add a command, add a row and a plan to the file of its group. A new group is listed in Rows. The command
 // also needs an entry in each of these files, or a test or the linter fails:
 //
-//	docs/reference/redis.md                           how it differs from Redis
+//	docs/reference/redis.md                           how it differs from Redis; take it off the absent commands
 //	a transcript in testdata                          a line for each option; go test -run Transcripts -record adds the replies
 //	a generator in the tests of its group             a form, if it works on collections
+//	resp/collection_quota_test.go                     whether a full quota refuses it, if it writes keys
+//	resp/conn_memory_commands_test.go                 its largest form, if it has no keys
 //	router/testdata/layouts.txt                       a case, which runs in each layout of keys
 //	tools/lab/simulator/daemons/costs_cases_test.go   what it costs
 //	tools/miructl/importer/redis_commands.txt         its name, from make reference
 //	tools/lab/e2e/testdata/interfaces.txt             its name, from make interfaces
+//
+// make lint checks the last file. A command that needs a new op also changes package shard/collection.
 //
 // Other changes belong in these files:
 //
