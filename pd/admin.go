@@ -18,14 +18,14 @@ type admin struct {
 }
 
 // do runs the callback on the coordinator. It fails if this driver does not lead, or has not yet built its first
-// snapshot of the cluster.
+// survey of the cluster.
 func (a *admin) do(ctx context.Context, what func(*coordinator) error) error {
 	t, err := a.service.leading()
 	if err != nil {
 		return err
 	}
 	err = t.runOnCoordinator(ctx, func(c *coordinator) error {
-		if c.placing.snapshot == nil {
+		if c.placing.survey == nil {
 			return client.NotYet("ask again")
 		}
 		c.refresh()
@@ -60,7 +60,7 @@ func (a *admin) ListSchedulers(ctx context.Context, _ *pdpb.ListSchedulersReques
 		if c.paused(everything) {
 			resp.Halted = "an administrator halted all schedulers; running operations continue"
 		} else {
-			resp.Halted = c.placing.snapshot.Obstacle
+			resp.Halted = c.placing.survey.Obstacle
 		}
 		return nil
 	})

@@ -17,7 +17,7 @@ func (a *admin) ListOperators(ctx context.Context, req *pdpb.ListOperatorsReques
 	resp := &pdpb.ListOperatorsResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
 		for _, op := range c.placing.controller.Running() {
-			resp.Running = append(resp.Running, c.described(op, c.placing.snapshot.Shard(op.Shard)))
+			resp.Running = append(resp.Running, c.described(op, c.placing.survey.Shard(op.Shard)))
 		}
 		for i, r := range c.placing.controller.History() {
 			if i == int(req.History) {
@@ -62,7 +62,7 @@ func (c *coordinator) described(op *operation.Operation, sh *cluster.ShardInfo) 
 		return o
 	}
 	o.BytesDone = min(op.Received(sh), o.BytesTotal)
-	if took := time.Since(op.Began); took > time.Second && o.BytesDone > 0 && op.Advances(c.placing.snapshot.At) {
+	if took := time.Since(op.Began); took > time.Second && o.BytesDone > 0 && op.Advances(c.placing.survey.At) {
 		o.BytesRate = uint64(float64(o.BytesDone) / took.Seconds())
 		o.LeftMs = uint64(1000 * float64(o.BytesTotal-o.BytesDone) / max(1, float64(o.BytesRate)))
 	}

@@ -51,7 +51,7 @@ func requestOf(r *pdpb.AdminRequest) schedule.AdminRequest {
 // dropFinishedRequests removes administrators' requests to change a shard once they are fulfilled or have expired.
 func (c *coordinator) dropFinishedRequests(ctx context.Context, now time.Time) error {
 	settled := func(r *pdpb.AdminRequest) bool {
-		sh := c.placing.snapshot.Shard(ident.ShardID(r.Shard))
+		sh := c.placing.survey.Shard(ident.ShardID(r.Shard))
 		return sh == nil || requestOf(r).Granted(sh) || expired(r, c.placing.dates.Age(r.SinceMs, now))
 	}
 	if !slices.ContainsFunc(c.placing.config.GetWishes(), settled) {

@@ -26,7 +26,7 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 	// returned, if ctx ends first.
 	req = proto.CloneOf(req)
 	err := a.do(ctx, func(c *coordinator) error {
-		sh := c.placing.snapshot.Shard(ident.ShardID(req.Shard))
+		sh := c.placing.survey.Shard(ident.ShardID(req.Shard))
 		if sh == nil {
 			return c.noShard(req.Shard)
 		}
@@ -54,7 +54,7 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 		if err != nil {
 			return err
 		}
-		op, err := operation.New(c.placing.snapshot, sh, to, operation.Admin, "requested by an administrator")
+		op, err := operation.New(c.placing.survey, sh, to, operation.Admin, "requested by an administrator")
 		if err != nil {
 			return meta.Refuse("%v", err)
 		}
@@ -118,7 +118,7 @@ func (c *coordinator) resumeChange(ctx context.Context, sh *cluster.ShardInfo, r
 // targetLayout returns the placement of replicas that the administrator asks for, and warnings about that placement.
 // If no target store was named, targetLayout chooses one and records it in the AdminRequest.
 func (c *coordinator) targetLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest, request *pdpb.AdminRequest) (operation.Layout, []string, error) {
-	pc := placement.NewPlanContext(c.placing.snapshot, c.placing.rules)
+	pc := placement.NewPlanContext(c.placing.survey, c.placing.rules)
 	c.placing.controller.Book(pc)
 	layout := operation.Of(sh)
 	from := ident.StoreID(req.From)
@@ -164,7 +164,7 @@ func (c *coordinator) warn(voters int) []string {
 // warnOfLocality warns that the locality scheduler will undo a transfer which takes a leader away from the source of
 // its traffic.
 func warnOfLocality(in schedule.Input, sh *cluster.ShardInfo, to ident.StoreID) []string {
-	if in.Paused(schedule.LocalityScheduler) || !in.Locality.Holds(sh, to, in.Snapshot.At) {
+	if in.Paused(schedule.LocalityScheduler) || !in.Locality.Holds(sh, to, in.Survey.At) {
 		return nil
 	}
 	return []string{fmt.Sprintf("store %v is nearer to the shard's traffic, so the scheduler locality may undo this: "+
@@ -229,7 +229,7 @@ func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (
 		}
 		// Refuse if the schedulers cannot plan yet, for example because some stores have not reported. Their plan
 		// would be empty, which would look like a balanced cluster.
-		if why := in.Snapshot.Obstacle; err == nil && why != "" {
+		if why := in.Survey.Obstacle; err == nil && why != "" {
 			refusal := meta.Refuse("no plan is available yet: %s", why)
 			if why == cluster.AwaitsReports { // also for a store that has just joined
 				return client.NotYet(refusal.Error())
@@ -245,7 +245,7 @@ func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (
 	}); err != nil {
 		return nil, err
 	}
-	// Compute the planned moves on the caller's goroutine. This needs no lock, because the cluster snapshot is
+	// Compute the planned moves on the caller's goroutine. This needs no lock, because the survey is
 	// immutable.
 	resp := &pdpb.PlanBalanceResponse{}
 	before := schedule.Accounts(in)
@@ -257,16 +257,16 @@ func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (
 		})
 	}
 	resp.Moves = append(resp.Moves, splits...)
-	for at := range in.Snapshot.Stores {
-		resp.Before = append(resp.Before, load(in.Snapshot, before, at))
-		resp.After = append(resp.After, load(in.Snapshot, after, at))
+	for at := range in.Survey.Stores {
+		resp.Before = append(resp.Before, load(in.Survey, before, at))
+		resp.After = append(resp.After, load(in.Survey, after, at))
 	}
 	return resp, nil
 }
 
-func load(snap *cluster.Snapshot, accounts []placement.Account, at int) *pdpb.StoreLoad {
+func load(survey *cluster.Survey, accounts []placement.Account, at int) *pdpb.StoreLoad {
 	a := &accounts[at]
 	return &pdpb.StoreLoad{
-		Store: uint64(snap.Stores[at].ID), Replicas: uint32(a.Replicas), Leaders: uint32(a.Leaders), Bytes: uint64(max(0, a.Bytes)),
+		Store: uint64(survey.Stores[at].ID), Replicas: uint32(a.Replicas), Leaders: uint32(a.Leaders), Bytes: uint64(max(0, a.Bytes)),
 	}
 }

@@ -24,9 +24,9 @@ func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*p
 	resp := &pdpb.SteerStoreResponse{}
 	var preview func() []string
 	err := a.do(ctx, func(c *coordinator) (err error) {
-		c.updateSnapshot(time.Now()) // Refresh the cluster snapshot, because the store may have registered a moment ago.
+		c.updateSurvey(time.Now()) // Refresh the survey, because the store may have registered a moment ago.
 		id := ident.StoreID(req.Store)
-		info := c.placing.snapshot.Store(id)
+		info := c.placing.survey.Store(id)
 		if info == nil {
 			return meta.Refuse("there is no store %v", id)
 		}
@@ -78,17 +78,17 @@ func (c *coordinator) previewStore(id ident.StoreID, change func(*metapb.Store) 
 		paused[s.Name] = actual.Paused(s.Name)
 	}
 	actual.Paused = func(name string) bool { return paused[name] }
-	snap, supposed := actual.Snapshot, actual
-	c.withView(func(v *cluster.View) { supposed.Snapshot, err = v.SnapshotIf(id, change, snap.At) })
+	survey, supposed := actual.Survey, actual
+	c.withView(func(v *cluster.View) { supposed.Survey, err = v.SurveyIf(id, change, survey.At) })
 	if err != nil {
 		return nil, err
 	}
-	supposed.Snapshot.WeightScale = snap.WeightScale.Or(snap.Stores)
+	supposed.Survey.WeightScale = survey.WeightScale.Or(survey.Stores)
 	return func() []string {
 		switch {
-		case !snap.Settled && dryRun:
-			return []string{"the moves are not known yet: " + snap.Obstacle}
-		case !snap.Settled:
+		case !survey.Settled && dryRun:
+			return []string{"the moves are not known yet: " + survey.Obstacle}
+		case !survey.Settled:
 			return nil
 		}
 		preview := schedule.NewPreview(supposed, running)
@@ -112,7 +112,7 @@ func (c *coordinator) changeStore(ctx context.Context, id ident.StoreID, change 
 		return err
 	}
 	c.withView(func(v *cluster.View) { v.ApplyStore(store.Store, uint64(store.Revision)) })
-	c.updateSnapshot(time.Now())
+	c.updateSurvey(time.Now())
 	c.log.Info("store updated", "store", id, "state", store.State, "weight", store.Weight, "labels", store.GivenLabels)
 	c.notifyStreams()
 	return nil
@@ -122,7 +122,7 @@ func (c *coordinator) drain(info *cluster.StoreInfo, dryRun bool) ([]string, fun
 	if info.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return nil, nil, meta.Refuse("store %v was removed", info.ID)
 	}
-	if err := placement.CanDrain(c.placing.snapshot, c.placing.rules, info.ID); err != nil {
+	if err := placement.CanDrain(c.placing.survey, c.placing.rules, info.ID); err != nil {
 		return nil, nil, meta.Refuse("%v", err)
 	}
 	left := c.drainProgress(info.ID)
@@ -173,13 +173,13 @@ func (c *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.St
 	}
 	// Do not remove a store with replicas while the driver knows too little about the cluster. For example, a new
 	// leading driver cannot tell whether the store is running until the store has reported.
-	if why := c.placing.snapshot.Obstacle; why != "" && !left.Empty {
+	if why := c.placing.survey.Obstacle; why != "" && !left.Empty {
 		return nil, nil, meta.Refuse("store %v may have replicas, and it is not known yet whether it is running or they are needed: %s", info.ID, why)
 	}
-	for i := range c.placing.snapshot.Shards {
+	for i := range c.placing.survey.Shards {
 		// Do not remove the store if it may be a member of a shard that has no leader. Only leaders report a shard's
 		// members, so they may be unknown. To be safe, treat every store in the shard's record as a member.
-		sh := &c.placing.snapshot.Shards[i]
+		sh := &c.placing.survey.Shards[i]
 		if sh.Generation == 0 {
 			continue // the shard has never started, so it has no data
 		}

@@ -35,27 +35,27 @@ func TestAStoreThatAShardMayNeedIsNotRemoved(t *testing.T) {
 		"it may only not have been told yet": {led, "not all have reported", "not all have reported"},
 	} {
 		c := &coordinator{placing: newPlacing()}
-		c.placing.snapshot = cluster.NewSnapshot(cluster.Snapshot{
+		c.placing.survey = cluster.NewSurvey(cluster.Survey{
 			Obstacle: test.obstacle, Settled: test.obstacle == "",
 			Stores: []cluster.StoreInfo{{ID: 1}, {ID: 2}, {ID: 3, State: metapb.StoreState_STORE_STATE_DOWN}},
 			Shards: []cluster.ShardInfo{test.shard},
 		})
-		_, _, err := c.remove(c.placing.snapshot.Store(3))
+		_, _, err := c.remove(c.placing.survey.Store(3))
 		if (err == nil) != (test.refusal == "") || (err != nil && !strings.Contains(err.Error(), test.refusal)) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// The response to the removal is lost, so the cluster snapshot still shows the old state.
+// The response to the removal is lost, so the survey still shows the old state.
 func TestARemovedStoreStaysRemoved(t *testing.T) {
 	c := &coordinator{placing: newPlacing()}
-	c.placing.snapshot = cluster.NewSnapshot(cluster.Snapshot{Settled: true, Stores: []cluster.StoreInfo{{ID: 1}}})
-	_, drain, err := c.drain(c.placing.snapshot.Store(1), false)
+	c.placing.survey = cluster.NewSurvey(cluster.Survey{Settled: true, Stores: []cluster.StoreInfo{{ID: 1}}})
+	_, drain, err := c.drain(c.placing.survey.Store(1), false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, undrain := undrain(c.placing.snapshot.Store(1), false)
+	_, undrain := undrain(c.placing.survey.Store(1), false)
 	for name, change := range map[string]func(*metapb.Store) error{"drained": drain, "drained no more": undrain} {
 		s := &metapb.Store{Id: 1, State: metapb.StoreState_STORE_STATE_REMOVED}
 		if err := change(s); err == nil || s.State != metapb.StoreState_STORE_STATE_REMOVED {
@@ -90,7 +90,7 @@ func TestASecondRemovalGetsANewFence(t *testing.T) {
 	fence := func(hosts ...ident.StoreID) uint64 {
 		t.Helper()
 		leader := ident.NewPeerID(1, 1, 1)
-		c.placing.snapshot = cluster.NewSnapshot(cluster.Snapshot{Shards: []cluster.ShardInfo{{
+		c.placing.survey = cluster.NewSurvey(cluster.Survey{Shards: []cluster.ShardInfo{{
 			ID: 7, Generation: 1, Leader: leader, Hosts: hosts, Peers: []cluster.PeerInfo{{ID: leader, Role: metapb.PeerRole_PEER_ROLE_VOTER}},
 		}}})
 		instructions := map[ident.StoreID][]*pdpb.Order{}

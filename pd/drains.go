@@ -53,8 +53,8 @@ func (c *coordinator) noteDrains(now time.Time) {
 // drainProgress returns what a draining store still holds.
 func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 	d := &pdpb.Drain{Store: uint64(store), Empty: true, Obstacle: c.placing.drains.stuck[store].obstacle}
-	for i := range c.placing.snapshot.Shards {
-		sh := &c.placing.snapshot.Shards[i]
+	for i := range c.placing.survey.Shards {
+		sh := &c.placing.survey.Shards[i]
 		if sh.Peer(store) != nil {
 			d.ReplicasLeft++
 			d.BytesLeft += sh.Bytes
@@ -67,7 +67,7 @@ func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 	}
 	// Fewer bytes alone are no progress, because shards also shrink in compactions.
 	if start := c.placing.drains.moving[store]; d.Obstacle == "" && d.ReplicasLeft < start.replicas && d.BytesLeft < start.bytes {
-		rate := float64(start.bytes-d.BytesLeft) / max(1, c.placing.snapshot.At.Sub(start.at).Seconds())
+		rate := float64(start.bytes-d.BytesLeft) / max(1, c.placing.survey.At.Sub(start.at).Seconds())
 		d.LeftMs = uint64(1000 * float64(d.BytesLeft) / rate)
 	}
 	return d
@@ -75,8 +75,8 @@ func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 
 func (c *coordinator) drained() []*pdpb.Drain {
 	var all []*pdpb.Drain
-	for i := range c.placing.snapshot.Stores {
-		if s := &c.placing.snapshot.Stores[i]; s.Draining {
+	for i := range c.placing.survey.Stores {
+		if s := &c.placing.survey.Stores[i]; s.Draining {
 			all = append(all, c.drainProgress(s.ID))
 		}
 	}

@@ -15,64 +15,64 @@ import (
 
 // drainingOneOfFour returns a coordinator whose store 1 is being drained. Stores 1 to 3 have three shards of 100 bytes.
 func drainingOneOfFour() *coordinator {
-	snap := cluster.Snapshot{At: time.Unix(1_000_000, 0), Settled: true}
+	survey := cluster.Survey{At: time.Unix(1_000_000, 0), Settled: true}
 	var voters []cluster.PeerInfo
 	for id := ident.StoreID(1); id <= 4; id++ {
-		snap.Stores = append(snap.Stores, cluster.StoreInfo{ID: id, State: metapb.StoreState_STORE_STATE_UP, Weight: 1, Draining: id == 1})
+		survey.Stores = append(survey.Stores, cluster.StoreInfo{ID: id, State: metapb.StoreState_STORE_STATE_UP, Weight: 1, Draining: id == 1})
 		voters = append(voters, cluster.PeerInfo{ID: ident.NewPeerID(id, 1, 1), Role: metapb.PeerRole_PEER_ROLE_VOTER, Live: true, CaughtUp: true})
 	}
 	for id := ident.ShardID(1); id <= 3; id++ {
-		snap.Shards = append(snap.Shards, cluster.ShardInfo{
+		survey.Shards = append(survey.Shards, cluster.ShardInfo{
 			ID: id, Generation: 1, Bytes: 100, Leader: voters[1].ID, Peers: voters[:3], Hosts: []ident.StoreID{1, 2, 3},
 		})
 	}
 	c := &coordinator{placing: newPlacing()}
-	c.placing.snapshot = cluster.NewSnapshot(snap)
+	c.placing.survey = cluster.NewSurvey(survey)
 	return c
 }
 
 func TestOnlyADrainThatMovesAndCanEndHasAnEstimate(t *testing.T) {
 	c := drainingOneOfFour()
-	snap := c.placing.snapshot
+	survey := c.placing.survey
 	expectAfter := func(d time.Duration, leftMs uint64, when string) {
 		t.Helper()
-		snap.At = snap.At.Add(d)
-		c.noteDrains(snap.At)
-		c.reviewDrains(snap.At)
+		survey.At = survey.At.Add(d)
+		c.noteDrains(survey.At)
+		c.reviewDrains(survey.At)
 		if got := c.drainProgress(1); got.LeftMs != leftMs {
 			t.Errorf("%s: %v, want %d ms left", when, got, leftMs)
 		}
 	}
-	if err := c.placing.controller.Take(schedule.Pass(c.input())[0], snap.At); err != nil {
+	if err := c.placing.controller.Take(schedule.Pass(c.input())[0], survey.At); err != nil {
 		t.Fatal(err)
 	}
 	expectAfter(0, 0, "at the start")
-	snap.Shards[2].Bytes--
+	survey.Shards[2].Bytes--
 	expectAfter(time.Second, 0, "a shard has shrunk")
-	snap.Shards[2].Bytes++
-	snap.Shards = snap.Shards[:2]
+	survey.Shards[2].Bytes++
+	survey.Shards = survey.Shards[:2]
 	expectAfter(time.Second, 4000, "a replica has gone")
-	snap.Store(4).Weight = 0
+	survey.Store(4).Weight = 0
 	expectAfter(0, 0, "the last replica has no target")
-	snap.Store(4).Weight = 1
+	survey.Store(4).Weight = 1
 	expectAfter(cluster.EstimateLife, 0, "the move makes no progress")
 }
 
 func TestOnlyAMoveThatAdvancesHasAnEstimate(t *testing.T) {
 	c := drainingOneOfFour()
-	snap, sh := c.placing.snapshot, &c.placing.snapshot.Shards[0]
-	op, err := operation.New(snap, sh, operation.Of(sh).Without(1).With(4), "drain", "")
+	survey, sh := c.placing.survey, &c.placing.survey.Shards[0]
+	op, err := operation.New(survey, sh, operation.Of(sh).Without(1).With(4), "drain", "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.placing.controller.Take(op, snap.At); err != nil {
+	if err := c.placing.controller.Take(op, survey.At); err != nil {
 		t.Fatal(err)
 	}
 	sh.Peers = append(sh.Peers, cluster.PeerInfo{ID: ident.NewPeerID(4, 1, 1), Role: metapb.PeerRole_PEER_ROLE_LEARNER, ReceivedBytes: 50})
 	if got := c.described(op, sh); got.LeftMs == 0 {
 		t.Errorf("a move that advances: %v", got)
 	}
-	snap.At = snap.At.Add(2 * cluster.EstimateLife)
+	survey.At = survey.At.Add(2 * cluster.EstimateLife)
 	if got := c.described(op, sh); got.LeftMs > 0 || got.BytesRate > 0 {
 		t.Errorf("a move that has stopped: %v", got)
 	}
@@ -81,9 +81,9 @@ func TestOnlyAMoveThatAdvancesHasAnEstimate(t *testing.T) {
 func TestHealthAsksForActionOnceADrainHasBeenStuckForAWhile(t *testing.T) {
 	const reason = "store 4: its weight is 0"
 	c := drainingOneOfFour()
-	now := c.placing.snapshot.At
+	now := c.placing.survey.At
 	for range 2 {
-		c.placing.snapshot.Store(4).Weight = 0
+		c.placing.survey.Store(4).Weight = 0
 		for _, asks := range []bool{false, true} {
 			issues := c.reviewDrains(now)
 			if len(issues) != 1 || issues[0].Kind != pdpb.FindingDrainStuck || !strings.Contains(issues[0].What, reason) || (issues[0].Todo != "") != asks {
@@ -94,7 +94,7 @@ func TestHealthAsksForActionOnceADrainHasBeenStuckForAWhile(t *testing.T) {
 		if d := c.drainProgress(1); !strings.Contains(d.Obstacle, reason) {
 			t.Errorf("the list of operations has %v", d)
 		}
-		c.placing.snapshot.Store(4).Weight = 1
+		c.placing.survey.Store(4).Weight = 1
 		if issues := c.reviewDrains(now); len(issues) > 0 {
 			t.Fatalf("without the obstacle: %v", issues)
 		}

@@ -69,28 +69,28 @@ func actionRequired(status *pdpb.ClusterStatusResponse) (n int) {
 	return n
 }
 
-// refresh updates the cluster snapshot and the health issues before the driver answers a query, such as `miructl
+// refresh updates the survey and the health issues before the driver answers a query, such as `miructl
 // cluster health`. Frequent queries must not hold up the driver's other work. So if a refresh takes 10 ms, for
 // example, calls within 100 ms of its start do nothing.
 func (c *coordinator) refresh() {
-	if snap := c.placing.snapshot; snap == nil || !snap.Settled {
-		// Skip the refresh while a newly elected driver is still waiting for the stores' first reports. The snapshot
+	if survey := c.placing.survey; survey == nil || !survey.Settled {
+		// Skip the refresh while a newly elected driver is still waiting for the stores' first reports. The survey
 		// would be incomplete, and would mislead the caller.
 		return
 	}
 	if now := time.Now(); now.After(c.placing.nextRefresh) {
-		c.updateSnapshot(now)
+		c.updateSurvey(now)
 		c.placing.nextRefresh = now.Add(10 * time.Since(now))
 	}
 }
 
-// updateSnapshot takes a new cluster snapshot and updates the issues. It is called after every change that a user
+// updateSurvey takes a new survey and updates the issues. It is called after every change that a user
 // asks for, so that the next query shows the effect.
-func (c *coordinator) updateSnapshot(now time.Time) {
-	if c.placing.snapshot == nil {
+func (c *coordinator) updateSurvey(now time.Time) {
+	if c.placing.survey == nil {
 		return // There is nothing to update until the coordinator has loaded the cluster's state from etcd.
 	}
-	c.withView(func(v *cluster.View) { c.placing.snapshot = v.Snapshot(now) })
+	c.withView(func(v *cluster.View) { c.placing.survey = v.Survey(now) })
 	c.updateIssues(now)
 }
 
@@ -100,10 +100,10 @@ func (c *coordinator) updateIssues(now time.Time) {
 		c.pauseIssues(now),
 		schedule.Issues(c.input()),
 		c.settingIssues(),
-		placement.LabelIssues(c.placing.snapshot, c.placing.rules),
+		placement.LabelIssues(c.placing.survey, c.placing.rules),
 		c.reviewDrains(now),
 		c.requestIssues(now),
-		c.placing.controller.Notices(c.placing.snapshot),
+		c.placing.controller.Notices(c.placing.survey),
 	)
 	c.placementIssues.Store(&issues)
 }

@@ -11,10 +11,10 @@ import (
 
 func TestARunningStoreWithAKeptCopyIsNotRemoved(t *testing.T) {
 	c := &coordinator{placing: newPlacing()}
-	c.placing.snapshot = cluster.NewSnapshot(cluster.Snapshot{
+	c.placing.survey = cluster.NewSurvey(cluster.Survey{
 		Settled: true, Stores: []cluster.StoreInfo{{ID: 1, State: metapb.StoreState_STORE_STATE_UP, KeptCopies: 1}},
 	})
-	if _, _, err := c.remove(c.placing.snapshot.Store(1)); err == nil || !strings.Contains(err.Error(), "keeps 1 copy") {
+	if _, _, err := c.remove(c.placing.survey.Store(1)); err == nil || !strings.Contains(err.Error(), "keeps 1 copy") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -26,15 +26,15 @@ type placing struct {
 	dates cluster.Dates
 	// ignored holds the stored settings that are unknown or invalid. It maps each setting's name to the error.
 	ignored map[string]error
-	// snapshot is the latest snapshot of the cluster.
-	snapshot *cluster.Snapshot
+	// survey is the latest one.
+	survey *cluster.Survey
 	// The field "looked" is the start time of the last check of the running operations. The field "cost" is the
 	// duration of that check. They are used to keep these checks below a tenth of the time.
 	looked time.Time
 	cost   time.Duration
 	passed time.Time
-	// nextRefresh limits how often queries take a new snapshot of the cluster. Until this time, they reuse the existing
-	// snapshot.
+	// nextRefresh limits how often queries take a new survey of the cluster. Until this time, they reuse the existing
+	// survey.
 	nextRefresh time.Time
 	// pendingRemovals holds, for each shard, the stores that are leaving it. Each entry also has the fence that the
 	// shard must apply before these stores are dropped from its record.
@@ -69,7 +69,7 @@ func newPlacing() placing {
 // firstLayout places the initial shards on the given stores.
 func (c *coordinator) firstLayout(stores []ident.StoreID) [][]ident.StoreID {
 	var all []cluster.StoreInfo
-	c.withView(func(v *cluster.View) { all = v.Snapshot(time.Now()).Stores })
+	c.withView(func(v *cluster.View) { all = v.Survey(time.Now()).Stores })
 	running := slices.DeleteFunc(all, func(s cluster.StoreInfo) bool { return !slices.Contains(stores, s.ID) })
 	settings := c.cluster.Settings
 	return schedule.FirstLayout(running, c.placing.rules, int(settings.Shards), int(settings.ReplicationFactor))
@@ -85,11 +85,11 @@ func (p *placing) due(now time.Time) bool {
 func (c *coordinator) place(ctx context.Context, now time.Time) error {
 	c.placing.looked = now
 	defer func() { c.placing.cost = time.Since(now) }()
-	c.withView(func(v *cluster.View) { c.placing.snapshot = v.Snapshot(now) })
-	if c.placing.snapshot.Obstacle != cluster.AwaitsReports {
+	c.withView(func(v *cluster.View) { c.placing.survey = v.Survey(now) })
+	if c.placing.survey.Obstacle != cluster.AwaitsReports {
 		c.informed.Store(true)
 	}
-	acts, ended := c.placing.controller.Advance(c.placing.snapshot)
+	acts, ended := c.placing.controller.Advance(c.placing.survey)
 	for _, r := range ended {
 		c.logEnd(r)
 	}
@@ -152,8 +152,8 @@ func (c *coordinator) changeHosts(ctx context.Context, id ident.ShardID, store i
 // advanceRemovals removes such stores in two steps. First it raises the shard's fence, so that no delayed instruction
 // can add them back. Then it drops them from the record. The stores discard the shard's data only after that.
 func (c *coordinator) advanceRemovals(ctx context.Context, instructions map[ident.StoreID][]*pdpb.Order) error {
-	for i := range c.placing.snapshot.Shards {
-		sh := &c.placing.snapshot.Shards[i]
+	for i := range c.placing.survey.Shards {
+		sh := &c.placing.survey.Shards[i]
 		leavers := c.leavers(sh)
 		if len(leavers) == 0 {
 			delete(c.placing.pendingRemovals, sh.ID)
@@ -225,7 +225,7 @@ func (c *coordinator) pass(ctx context.Context, now time.Time) error {
 	if c.paused(schedule.LocalityScheduler) {
 		c.placing.locality = schedule.Locality{}
 	} else {
-		c.placing.locality = c.placing.locality.Observe(c.placing.snapshot, c.placing.rules)
+		c.placing.locality = c.placing.locality.Observe(c.placing.survey, c.placing.rules)
 	}
 	if err := c.storeDueWeightScale(ctx); err != nil {
 		return err
@@ -287,7 +287,7 @@ func (c *coordinator) logEnd(r operation.Record) {
 
 func (c *coordinator) input() schedule.Input {
 	return schedule.Input{
-		Snapshot:   c.placing.snapshot,
+		Survey:     c.placing.survey,
 		Rules:      c.rules(),
 		Controller: c.placing.controller,
 		Paused:     func(name string) bool { return c.paused(everything) || c.paused(name) },
@@ -303,5 +303,5 @@ const everything = "all"
 
 func (c *coordinator) paused(name string) bool {
 	until, paused := c.placing.config.GetPaused()[name]
-	return paused && (until == 0 || c.placing.dates.Until(until, c.placing.snapshot.At) > 0)
+	return paused && (until == 0 || c.placing.dates.Until(until, c.placing.survey.At) > 0)
 }

@@ -46,7 +46,7 @@ func TestAPauseFollowsTheMedianClockIfTheDriversIsWrong(t *testing.T) {
 	now = waittest.StepWallClock(t, now, 365*24*time.Hour)
 	c.placing.dates.OthersAhead = reports.medianAhead(now)
 	for after, want := range map[time.Duration]bool{59 * time.Minute: true, 61 * time.Minute: false} {
-		c.placing.snapshot = &cluster.Snapshot{At: now.Add(after)}
+		c.placing.survey = &cluster.Survey{At: now.Add(after)}
 		if got := c.paused(everything); got != want {
 			t.Errorf("%v into a pause of an hour, paused is %v", after, got)
 		}

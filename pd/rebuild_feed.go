@@ -103,7 +103,7 @@ func (c *storeCopies) await(ctx context.Context, t *term) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	snapshot, err := t.metaTerm.Snapshot(ctx)
+	recordSet, err := t.metaTerm.RecordSet(ctx)
 	if err != nil {
 		// If etcd cannot be read, the version to wait for is unknown, so give up. The stores' backup copies will
 		// still be updated with their next heartbeats.
@@ -112,7 +112,7 @@ func (c *storeCopies) await(ctx context.Context, t *term) {
 	t.instructions.notify()
 	for ctx.Err() == nil {
 		changed := c.changed.listen()
-		if c.allHave(snapshot.Version()) {
+		if c.allHave(recordSet.Version()) {
 			return
 		}
 		select {
@@ -217,11 +217,11 @@ func (f *copyFeed) next() (*pdpb.RecordsCopy, error) {
 	if !f.wanted.Load() {
 		return &pdpb.RecordsCopy{}, nil
 	}
-	snapshot, err := f.term.metaTerm.Snapshot(f.term.ctx)
-	if err != nil || snapshot.Version() == f.sent {
+	recordSet, err := f.term.metaTerm.RecordSet(f.term.ctx)
+	if err != nil || recordSet.Version() == f.sent {
 		return &pdpb.RecordsCopy{}, err
 	}
-	update := snapshot.Since(f.sent)
+	update := recordSet.Since(f.sent)
 	f.sent = update.Version
 	if f.trusted {
 		return update, nil

@@ -27,7 +27,7 @@ func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.
 			resp.Settings = append(resp.Settings, &pdpb.Setting{
 				Name: s.Name, About: s.About,
 				Value:        s.Value(c.rules()),
-				DefaultValue: s.Value(placement.Rules{}.WithDefaults().For(c.placing.snapshot)),
+				DefaultValue: s.Value(placement.Rules{}.WithDefaults().For(c.placing.survey)),
 			})
 		}
 		resp.Settings = append(resp.Settings, c.durabilitySettings()...)
@@ -71,14 +71,14 @@ func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdp
 }
 
 // rules returns the current settings that govern where replicas are placed.
-func (c *coordinator) rules() placement.Rules { return c.placing.rules.For(c.placing.snapshot) }
+func (c *coordinator) rules() placement.Rules { return c.placing.rules.For(c.placing.survey) }
 
 // checkConfirmed refuses a risky change of a setting, unless the request says that the administrator has confirmed
 // the warning.
 func (c *coordinator) checkConfirmed(req *pdpb.SetConfigRequest) error {
 	var consequence string
 	switch {
-	case req.Name == placement.SplitAutoSetting && req.Value == "on" && c.placing.snapshot.SplitHazard != "":
+	case req.Name == placement.SplitAutoSetting && req.Value == "on" && c.placing.survey.SplitHazard != "":
 		consequence = pdpb.SplitConsequence
 	case req.Name == placement.TxnSyncSetting && req.Value == "off":
 		consequence = pdpb.TxnSyncConsequence
@@ -104,7 +104,7 @@ func (c *coordinator) describeChange(name string, before placement.Rules) []stri
 		lines = append(lines, "replicas of a shard are no longer required to differ in "+before.Isolation)
 	}
 	if name == placement.LabelsSetting || name == placement.IsolationSetting {
-		for _, issue := range placement.LabelIssues(c.placing.snapshot, after) {
+		for _, issue := range placement.LabelIssues(c.placing.survey, after) {
 			lines = append(lines, issue.What)
 		}
 	}
@@ -143,13 +143,13 @@ func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Inp
 		return in, meta.Refuse("%v", err)
 	}
 	rules, _ := placement.RulesOf(settings)
-	in.Rules = rules.For(in.Snapshot)
-	// Take a snapshot of the cluster's state as it would be under the proposed settings. The settings affect that
-	// state, for example which stores count as lost. So apply them just for the snapshot, and then restore the real
+	in.Rules = rules.For(in.Survey)
+	// Take a survey of the cluster's state as it would be under the proposed settings. The settings affect that
+	// state, for example which stores count as lost. So apply them just for the survey, and then restore the real
 	// ones.
 	c.withView(func(v *cluster.View) {
 		c.applyRules(v, settings)
-		in.Snapshot = v.Snapshot(in.Snapshot.At)
+		in.Survey = v.Survey(in.Survey.At)
 		c.applyRules(v, c.placing.config.GetSettings())
 	})
 	return in, nil
@@ -167,7 +167,7 @@ func (c *coordinator) updateConfig(ctx context.Context, change func(*pdpb.Schedu
 		return err
 	}
 	c.applyConfig(written)
-	c.updateSnapshot(time.Now())
+	c.updateSurvey(time.Now())
 	return nil
 }
 
@@ -219,7 +219,7 @@ func (c *coordinator) settingIssues() []health.Issue {
 		})
 	}
 	if stored[placement.ReplicasSetting] == "" || ignored[placement.ReplicasSetting] != nil {
-		return append(issues, findShrunk(c.placing.snapshot, int(c.cluster.Settings.GetReplicationFactor()))...)
+		return append(issues, findShrunk(c.placing.survey, int(c.cluster.Settings.GetReplicationFactor()))...)
 	}
 	n := c.placing.rules.Replicas
 	if n%2 == 0 {
@@ -228,7 +228,7 @@ func (c *coordinator) settingIssues() []health.Issue {
 			Todo: fmt.Sprintf("set an odd number, such as `miructl config set placement.replicas %d`", n+1),
 		})
 	}
-	if hosts := c.placing.snapshot.Hosts(); hosts < n {
+	if hosts := c.placing.survey.Hosts(); hosts < n {
 		issues = append(issues, health.Issue{
 			What: fmt.Sprintf("placement.replicas is %d, and only %s can hold a replica", n, plural.Of(hosts, "store")),
 			Todo: "add a store, or lower it (miructl config set placement.replicas)",
@@ -239,13 +239,13 @@ func (c *coordinator) settingIssues() []health.Issue {
 
 // findShrunk returns a health issue if too few stores are left to give each shard the configured number of replicas.
 // This can happen after a forced recovery has permanently removed dead stores.
-func findShrunk(snap *cluster.Snapshot, replicas int) []health.Issue {
+func findShrunk(survey *cluster.Survey, replicas int) []health.Issue {
 	short := func(sh cluster.ShardInfo) bool { return sh.Leader != 0 && len(sh.Peers) < replicas }
-	if snap.Hosts() >= replicas || !slices.ContainsFunc(snap.Shards, short) {
+	if survey.Hosts() >= replicas || !slices.ContainsFunc(survey.Shards, short) {
 		return nil
 	}
 	return []health.Issue{{
-		What: fmt.Sprintf("shards should have %d replicas, and only %s can hold one", replicas, plural.Of(snap.Hosts(), "store")),
+		What: fmt.Sprintf("shards should have %d replicas, and only %s can hold one", replicas, plural.Of(survey.Hosts(), "store")),
 		Todo: "add a store, or lower the number (miructl config set placement.replicas)",
 	}}
 }

@@ -17,7 +17,7 @@ func (c *coordinator) maySplit(id ident.ShardID, now time.Time) (err error) {
 		return meta.Refuse("operation %d of %s is running for shard %v; wait for it, or `miructl op cancel %d`", op.Number, op.By, id, op.Number)
 	}
 	for _, r := range c.adminRequests() {
-		if sh := c.placing.snapshot.Shard(id); r.Shard == id && sh != nil && !r.Granted(sh) {
+		if sh := c.placing.survey.Shard(id); r.Shard == id && sh != nil && !r.Granted(sh) {
 			return meta.Refuse("a requested change of shard %v is pending; wait for it, or `miructl op cancel --shard %v`", id, id)
 		}
 	}
@@ -56,7 +56,7 @@ func (c *coordinator) beginSplit(ctx context.Context, id ident.ShardID, origin c
 	}
 	// Refresh the schedulers' copy of the cluster state, so that they see the split and plan nothing else for the
 	// shard.
-	c.updateSnapshot(time.Now())
+	c.updateSurvey(time.Now())
 	return step.Parent, nil
 }
 

@@ -159,6 +159,6 @@ func (c *coordinator) cancelSplit(ctx context.Context, req *pdpb.CancelOperatorR
 	if err := c.writeSplit(ctx, cluster.SplitStep{Parent: next}); err != nil {
 		return true, err
 	}
-	c.updateSnapshot(time.Now())
+	c.updateSurvey(time.Now())
 	return true, nil
 }

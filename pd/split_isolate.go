@@ -78,7 +78,7 @@ func checkCreatable(name string, policy *access.Policy) error {
 func (c *coordinator) isolate(ctx context.Context, req *pdpb.IsolateNamespaceRequest, resp *pdpb.IsolateNamespaceResponse) error {
 	// Refresh the schedulers' copy of the cluster state, so that the split is planned for the current namespaces and
 	// shard ranges.
-	c.updateSnapshot(time.Now())
+	c.updateSurvey(time.Now())
 	hash := partition.Of(keyspace.Namespace{Name: req.Name}.Prefix())
 	plan, err := schedule.Isolate(c.input(), cluster.NamespaceInfo{Name: req.Name, Hash: hash})
 	if err != nil {
@@ -87,7 +87,7 @@ func (c *coordinator) isolate(ctx context.Context, req *pdpb.IsolateNamespaceReq
 	id := plan.Shard.ID
 	resp.Shard, resp.Neighbours = uint64(id), plan.Neighbours
 	resp.SplitsLeft, resp.Hashes = uint32(len(plan.Cuts)), cluster.Width(plan.Range)
-	resp.ShardsAfter = uint32(len(c.placing.snapshot.Shards) + len(plan.Cuts))
+	resp.ShardsAfter = uint32(len(c.placing.survey.Shards) + len(plan.Cuts))
 	resp.Warning = plan.Warning
 	if len(plan.Cuts) == 0 {
 		return nil

@@ -16,7 +16,7 @@ import (
 // storeDueWeightScale stores the scale of the weights once every store that is not down has reported its disk.
 func (c *coordinator) storeDueWeightScale(ctx context.Context) error {
 	awaited := func(s cluster.StoreInfo) bool { return s.Absent && s.CapacityBytes == 0 && !s.Gone() }
-	if slices.ContainsFunc(c.placing.snapshot.Stores, awaited) {
+	if slices.ContainsFunc(c.placing.survey.Stores, awaited) {
 		return nil
 	}
 	return c.storeWeightScale(ctx)
@@ -24,9 +24,9 @@ func (c *coordinator) storeDueWeightScale(ctx context.Context) error {
 
 // storeWeightScale makes the present [cluster.WeightScale] permanent, unless etcd has one or it has no unit yet.
 func (c *coordinator) storeWeightScale(ctx context.Context) error {
-	snap := c.placing.snapshot
-	scale := snap.WeightScale.Or(snap.Stores)
-	if !snap.Settled || snap.WeightScale.UnitBytes > 0 || scale.UnitBytes == 0 {
+	survey := c.placing.survey
+	scale := survey.WeightScale.Or(survey.Stores)
+	if !survey.Settled || survey.WeightScale.UnitBytes > 0 || scale.UnitBytes == 0 {
 		return nil
 	}
 	if err := c.metaTerm.WriteWeightScale(ctx, meta.WeightScale(scale)); err != nil {
@@ -34,19 +34,19 @@ func (c *coordinator) storeWeightScale(ctx context.Context) error {
 		return err
 	}
 	c.withView(func(v *cluster.View) { v.SetWeightScale(scale) })
-	c.updateSnapshot(time.Now())
+	c.updateSurvey(time.Now())
 	c.log.Info("the unit of the stores' weights is fixed", "bytes", scale.UnitBytes)
 	return nil
 }
 
 func (c *coordinator) weigh(info *cluster.StoreInfo, weight float64) ([]string, func(*metapb.Store) error, error) {
-	snap := c.placing.snapshot
-	was := snap.WeightScale.Weigh(snap.Stores)[snap.Place(info.ID)].Replicas
+	survey := c.placing.survey
+	was := survey.WeightScale.Weigh(survey.Stores)[survey.Place(info.ID)].Replicas
 	if most := max(maxWeight, was); !(weight >= 0 && weight <= most) {
 		return nil, nil, meta.Refuse("weight %v: choose 0 (excludes the store) to %v", weight, most)
 	}
 	statement := fmt.Sprintf("store %v gets the weight %v (was %v)", info.ID, weight, was)
-	if unit := snap.WeightScale.Or(snap.Stores).UnitBytes; unit > 0 && weight > 0 {
+	if unit := survey.WeightScale.Or(survey.Stores).UnitBytes; unit > 0 && weight > 0 {
 		statement += ", and so the replicas of a store with a disk of " + humanize.IBytes(uint64(weight*float64(unit)))
 	}
 	return []string{statement}, func(s *metapb.Store) error {

@@ -67,7 +67,7 @@ func TestDeadDataIsCompactedOnceItIsOlderThanEverySnapshot(t *testing.T) {
 	small, d := e.spaces[created(t, e)], &deadBytes{engine: e}
 	keys := putLarge(t, large, "d")
 	putKeys(t, small, between(0, runKeys))
-	older, err := e.Snapshot(large.space)
+	older, err := e.FixedView(large.space)
 	check(t, err)
 	deleteKeys(t, large, keys)
 	deleteKeys(t, small, between(0, runKeys))
@@ -76,7 +76,7 @@ func TestDeadDataIsCompactedOnceItIsOlderThanEverySnapshot(t *testing.T) {
 		t.Error("a compaction has run that could free nothing")
 	}
 
-	newer, err := e.Snapshot(large.space)
+	newer, err := e.FixedView(large.space)
 	check(t, err)
 	defer newer.Release()
 	older.Release()
@@ -93,7 +93,7 @@ func TestASnapshotHoldsOnlyTheDeadDataThatItSees(t *testing.T) {
 	late, d := e.spaces[created(t, e)], &deadBytes{engine: e}
 	deleteKeys(t, early, putLarge(t, early, "d"))
 	keys := putLarge(t, late, "d")
-	snapshot, err := e.Snapshot(created(t, e))
+	snapshot, err := e.FixedView(created(t, e))
 	check(t, err)
 	defer snapshot.Release()
 	deleteKeys(t, late, keys)

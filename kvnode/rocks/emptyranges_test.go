@@ -12,11 +12,11 @@ import (
 
 // withHeldRun returns a space with the live keys from 0 to 100 and from runKeys to 2*runKeys. A snapshot of the same
 // space sees the keys between them too, so no compaction can remove their tombstones.
-func withHeldRun(t *testing.T) (*Engine, *family, engine.Snapshot) {
+func withHeldRun(t *testing.T) (*Engine, *family, engine.FixedView) {
 	e, f := withSpace(t)
 	putKeys(t, f, between(0, 2*runKeys))
 	flushed(t, f)
-	held, err := e.Snapshot(f.space)
+	held, err := e.FixedView(f.space)
 	check(t, err)
 	t.Cleanup(held.Release)
 	deleteKeys(t, f, between(100, runKeys))
@@ -29,7 +29,7 @@ func learn(e *Engine) {
 }
 
 // keysOf reads a range forwards and backwards, which must agree.
-func keysOf(t *testing.T, from engine.Snapshot, lower, upper []byte) (keys [][]byte) {
+func keysOf(t *testing.T, from engine.FixedView, lower, upper []byte) (keys [][]byte) {
 	t.Helper()
 	it, err := from.Iterate(lower, upper)
 	check(t, err)
@@ -56,7 +56,7 @@ func keysOf(t *testing.T, from engine.Snapshot, lower, upper []byte) (keys [][]b
 	return keys
 }
 
-func wantLive(t *testing.T, from engine.Snapshot, first, end int, want [][]byte) {
+func wantLive(t *testing.T, from engine.FixedView, first, end int, want [][]byte) {
 	t.Helper()
 	if got := keysOf(t, from, dataKey(first), dataKey(end)); !slices.EqualFunc(got, want, bytes.Equal) {
 		t.Fatalf("%d keys from %d to %d, want %d", len(got), first, end, len(want))
@@ -66,7 +66,7 @@ func wantLive(t *testing.T, from engine.Snapshot, first, end int, want [][]byte)
 func TestAQueueBesideASnapshotStepsOverFewTombstones(t *testing.T) {
 	e, f, held := withHeldRun(t)
 	meter := newWorkMeter(t)
-	wantCheap := func(from engine.Snapshot, head int) {
+	wantCheap := func(from engine.FixedView, head int) {
 		t.Helper()
 		meter.lap()
 		wantLive(t, from, 99, head+1, [][]byte{dataKey(99), dataKey(head)})
@@ -77,7 +77,7 @@ func TestAQueueBesideASnapshotStepsOverFewTombstones(t *testing.T) {
 	for head := runKeys; head < 2*runKeys; head += runKeys / 2 {
 		learn(e)
 		wantCheap(f, head)
-		later, err := e.Snapshot(f.space)
+		later, err := e.FixedView(f.space)
 		check(t, err)
 		wantCheap(later, head)
 		later.Release()
@@ -90,7 +90,7 @@ func TestAKeyThatIsPutIntoAnEmptyRangeIsFound(t *testing.T) {
 	e, f, _ := withHeldRun(t)
 	learn(e)
 	r := f.empty.current.Load().ranges[0]
-	before, err := e.Snapshot(f.space)
+	before, err := e.FixedView(f.space)
 	check(t, err)
 	defer before.Release()
 	added := [][]byte{r.start, dataKey(runKeys / 3), dataKey(runKeys / 2), r.limit}

@@ -29,11 +29,11 @@ func TestAMoveOverDeadEntriesMissesAndRepeatsNoKey(t *testing.T) {
 		}
 	}
 	rewrite()
-	snapshot, err := e.Snapshot(f.space)
+	snapshot, err := e.FixedView(f.space)
 	check(t, err)
 	defer snapshot.Release()
 	rewrite()
-	for _, from := range []engine.Snapshot{f, snapshot} {
+	for _, from := range []engine.FixedView{f, snapshot} {
 		it, err := from.Iterate([]byte("d"), []byte("e"))
 		check(t, err)
 		defer it.Close()

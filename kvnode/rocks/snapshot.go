@@ -12,12 +12,12 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// snapshot reads one column family as it was at one moment, using a RocksDB snapshot. Unlike an iterator, it lets
+// fixedView reads one column family as it was at one moment, using a RocksDB snapshot. Unlike an iterator, it lets
 // RocksDB free old memtables and files. But while it exists, flushes and compactions in all families must preserve
 // the values of that moment.
 //
 // It holds a reference to its family, so the data stays readable even if the space is dropped.
-type snapshot struct {
+type fixedView struct {
 	family     *family
 	number     uint64
 	at         *grocksdb.Snapshot
@@ -28,13 +28,13 @@ type snapshot struct {
 	emptyRanges *rangeSet
 }
 
-// Snapshot returns a consistent view of the present content of a space.
-func (e *Engine) Snapshot(space engine.Space) (engine.Snapshot, error) {
+// FixedView returns a consistent view of the present content of a space.
+func (e *Engine) FixedView(space engine.Space) (engine.FixedView, error) {
 	f, err := e.pin(space)
 	if err != nil {
 		return nil, err
 	}
-	s := &snapshot{family: f, read: grocksdb.NewDefaultReadOptions()}
+	s := &fixedView{family: f, read: grocksdb.NewDefaultReadOptions()}
 	e.snapshots.add(s)
 	s.emptyRanges = f.empty.during(func() { s.at = e.db.NewSnapshot() })
 	s.read.SetSnapshot(s.at)
@@ -43,11 +43,11 @@ func (e *Engine) Snapshot(space engine.Space) (engine.Snapshot, error) {
 }
 
 // Get fills the block cache, or it would read a filter and an index from the disk for each key.
-func (s *snapshot) Get(key []byte) ([]byte, bool, error) { return s.family.getWith(s.read, key) }
+func (s *fixedView) Get(key []byte) ([]byte, bool, error) { return s.family.getWith(s.read, key) }
 
 // Iterate returns an iterator over a key range of the snapshot. By default it does not fill the block cache, because
 // backups read each block only once.
-func (s *snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
+func (s *fixedView) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	it := unopened(s.family)
 	it.read.SetSnapshot(s.at)
 	it.read.SetFillCache(s.fillsCache)
@@ -57,13 +57,13 @@ func (s *snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
 }
 
 // FillCache makes iterators fill the block cache, as those of a view do. Call it before sharing the snapshot.
-func (s *snapshot) FillCache() { s.fillsCache = true }
+func (s *fixedView) FillCache() { s.fillsCache = true }
 
-func (s *snapshot) Retain() {
+func (s *fixedView) Retain() {
 	invariant.True(s.holders.Add(1) > 1, "rocks: snapshot of space %d retained after its last release", s.family.space)
 }
 
-func (s *snapshot) Release() {
+func (s *fixedView) Release() {
 	left := s.holders.Add(-1)
 	invariant.True(left >= 0, "rocks: snapshot of space %d released more often than held", s.family.space)
 	if left > 0 {
@@ -81,10 +81,10 @@ func (s *snapshot) Release() {
 type openSnapshots struct {
 	mu   sync.Mutex
 	next uint64
-	open []*snapshot // by ascending number
+	open []*fixedView // by ascending number
 }
 
-func (o *openSnapshots) add(s *snapshot) {
+func (o *openSnapshots) add(s *fixedView) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.number = o.next
@@ -92,14 +92,14 @@ func (o *openSnapshots) add(s *snapshot) {
 	o.open = append(o.open, s)
 }
 
-func (o *openSnapshots) remove(s *snapshot) {
+func (o *openSnapshots) remove(s *fixedView) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.open = slices.DeleteFunc(o.open, func(other *snapshot) bool { return other == s })
+	o.open = slices.DeleteFunc(o.open, func(other *fixedView) bool { return other == s })
 }
 
 // retainOldest returns the oldest snapshot that has a holder, or nil. The caller must release it.
-func (o *openSnapshots) retainOldest() *snapshot {
+func (o *openSnapshots) retainOldest() *fixedView {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range o.open {

@@ -20,7 +20,7 @@ func TestASnapshotHoldsNoMemtableAndOutlivesCompactionAndDrop(t *testing.T) {
 		check(t, e.Commit(b, false))
 	}
 	write("old")
-	snapshot, err := e.Snapshot(space)
+	snapshot, err := e.FixedView(space)
 	check(t, err)
 	write("new")
 	f.compact(grocksdb.Range{}, grocksdb.KForce)

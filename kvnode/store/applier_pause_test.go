@@ -191,7 +191,7 @@ func TestNeitherASplitNorTheEndOfAPinMakesOtherShardsWait(t *testing.T) {
 }
 
 type releaseFunc struct {
-	engine.Snapshot
+	engine.FixedView
 	f func()
 }
 

@@ -87,7 +87,7 @@ func (r *Request) runLong(get *kvpb.GetRequest, op *collection.Op, got *kvpb.Get
 	pool := r.store.replies.maxLarge
 	// Without a snapshot, a push to the far end of a list would waste the whole first pass.
 	reader := keyReader{key: get.Key, long: true, meter: opMeter{request: r}}
-	err = reader.readSnapshot(r.read.View, r.at, func(k *keyReader) error {
+	err = reader.readFixedView(r.read.View, r.at, func(k *keyReader) error {
 		r.noteExpiry(get.Key, &k.record, r.at)
 		if r.reaps != nil {
 			return nil

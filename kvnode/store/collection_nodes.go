@@ -66,7 +66,7 @@ func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
 			break
 		}
 	}
-	return k.readSnapshot(r.read.View, r.at, read)
+	return k.readFixedView(r.read.View, r.at, read)
 }
 
 // lookupInView returns a lookup that reads from a view. It uses GetMany, because that method consults the value
@@ -122,9 +122,9 @@ func (k *keyReader) readView(view engine.View, at readTime, read func(*keyReader
 	return read(k)
 }
 
-// readSnapshot reads the key through one iterator, so that concurrent writes cannot disturb the read. A large
+// readFixedView reads the key through one iterator, so that concurrent writes cannot disturb the read. A large
 // collection is stored as several records. If these records are inconsistent even here, the data is corrupt.
-func (k *keyReader) readSnapshot(from engine.Snapshot, at readTime, read func(*keyReader) error) error {
+func (k *keyReader) readFixedView(from engine.FixedView, at readTime, read func(*keyReader) error) error {
 	it, err := from.Iterate(nil, nil)
 	if err != nil {
 		return err

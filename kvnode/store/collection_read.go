@@ -135,12 +135,12 @@ func (r *Request) readPinGet() {
 	k := keyReader{key: get.Key, long: true, meter: opMeter{request: r}}
 	var err error
 	if len(get.Op) > 0 {
-		err = k.readSnapshot(r.pin.Snapshot(), r.at, func(k *keyReader) error {
+		err = k.readFixedView(r.pin.FixedView(), r.at, func(k *keyReader) error {
 			_, err := r.reply(k, get.Op, got)
 			return err
 		})
 	} else {
-		k.get = r.pin.Snapshot().Get
+		k.get = r.pin.FixedView().Get
 		if err = k.readHead(r.at); k.exists {
 			err = r.answerGet(&k.record, &k, got)
 		}

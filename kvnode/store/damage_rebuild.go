@@ -137,11 +137,11 @@ func (wr *workerRepairs) isReceiving(h *replicaHandle) (receiving bool) {
 
 // requestCopy asks one member for a snapshot. The first request goes to the leader, which has applied most. Later
 // requests go to the other members in turn.
-func (wr *workerRepairs) requestCopy(h *replicaHandle, turn int) {
+func (wr *workerRepairs) requestCopy(h *replicaHandle, rotation int) {
 	id, sources := h.raft.Identity(), h.joinTargets()
 	leader := max(0, slices.Index(sources, h.status.Load().Leader.Store()))
 	// Only the store in this replica ID matters. The boot and the number are placeholders.
-	to := ident.NewPeerID(sources[(leader+turn)%len(sources)], 1, 1)
+	to := ident.NewPeerID(sources[(leader+rotation)%len(sources)], 1, 1)
 	m := raftpb.Message{From: uint64(id.Peer), To: uint64(to)}
 	if !h.repair.attempt.forced {
 		m.Vote = requestCanWait

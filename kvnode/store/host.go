@@ -48,7 +48,7 @@ func (w *worker) joinServices() {
 	s := w.store
 	w.feed = s.services.feed.NewWorker(eachReplica(w, func(h *replicaHandle) *feed.Replica { return h.feed }))
 	w.waits = s.services.waits.NewWorker()
-	w.cuts = s.services.cuts.NewWorker(func(snapshot engine.Snapshot) { w.applier.jobs.post(job{task: dropPin{snapshot}}) })
+	w.cuts = s.services.cuts.NewWorker(func(view engine.FixedView) { w.applier.jobs.post(job{task: dropPin{view}}) })
 	w.upkeep = upkeep.NewRunner(upkeep.Config{
 		Replicas: eachReplica(w, func(h *replicaHandle) *upkeep.Replica { return h.upkeep }),
 		Workers:  s.config.Workers, Elapsed: s.config.Raft.Elapsed, TargetLevel: w.targetLevel,

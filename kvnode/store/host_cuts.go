@@ -139,20 +139,20 @@ func (e pinTaken) handle(*worker) { e.done(e.pin, e.err) }
 
 func (e pinTaken) abandon() {
 	if e.err == nil {
-		e.pin.Snapshot().Release()
+		e.pin.FixedView().Release()
 	}
 }
 
 // dropPin is the task that releases a backup's snapshot. It runs on the applier, because releasing may wait for the
 // engine.
-type dropPin struct{ snapshot engine.Snapshot }
+type dropPin struct{ view engine.FixedView }
 
 func (t dropPin) execute(*applier) bool {
 	t.abandon()
 	return true
 }
 
-func (t dropPin) abandon() { t.snapshot.Release() }
+func (t dropPin) abandon() { t.view.Release() }
 
 // readPin passes a read of a pin to a reader goroutine.
 func (w *worker) readPin(r *Request, owner, cut, index uint64) {
@@ -197,7 +197,7 @@ func (r *Request) readPinPage() {
 	var page *kvpb.ScanPageResponse
 	var err error
 	if ask := r.Call.GetPinPage(); ask.Page != nil {
-		page, err = r.readPage(r.pin.Snapshot(), ask.Page, readTime{shard: r.pin.TimeMs(), leader: r.pin.TimeMs()})
+		page, err = r.readPage(r.pin.FixedView(), ask.Page, readTime{shard: r.pin.TimeMs(), leader: r.pin.TimeMs()})
 	} else {
 		page, err = r.pin.ReadChanged(ask.ChangedAfter, func(bytes int) bool { return r.reserveReply(recordOverhead + bytes) })
 	}

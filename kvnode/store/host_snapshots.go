@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file implements cuts.SnapshotHost, for the snapshots that clients read.
+// This file implements cuts.ReadSnapshotHost, for the snapshots that clients read.
 
 func (rh *replicaHost) Term() uint64 { return rh.replica.raft.Term() }
 
@@ -92,7 +92,7 @@ func (r *Request) addPinsToPage() {
 	r.merged = &mergedPage{shards: make([]pageShard, 0, 1+len(others.Shards))}
 	r.merged.addPin(r.shard(), r.pin)
 	for _, id := range others.Shards {
-		r.merged.addPin(ident.ShardID(id), r.store.services.cuts.UseSnapshot(ident.ShardID(id), ask.Owner, ask.Cut))
+		r.merged.addPin(ident.ShardID(id), r.store.services.cuts.UseReadSnapshot(ident.ShardID(id), ask.Owner, ask.Cut))
 	}
 	overhead := int64(len(r.merged.shards)) * shardOverhead
 	r.bytes += overhead
@@ -103,7 +103,7 @@ func (r *Request) addPinsToPage() {
 func (m *mergedPage) addPin(shard ident.ShardID, pin *cuts.Pin) {
 	one := pageShard{shard: shard}
 	if pin != nil {
-		one.view, one.at = pin.Snapshot(), readTime{shard: pin.TimeMs(), leader: pin.TimeMs()}
+		one.view, one.at = pin.FixedView(), readTime{shard: pin.TimeMs(), leader: pin.TimeMs()}
 	}
 	m.shards = append(m.shards, one)
 }

@@ -123,9 +123,9 @@ func (x *snapshotRequest) send(w *worker, to ident.PeerID) {
 // nextSource returns the replica to ask for the missing entries or a snapshot. It returns zero if no request is to be
 // sent at this tick.
 func (x *snapshotRequest) nextSource(own ident.StoreID) ident.PeerID {
-	turn := x.ticks
+	rotation := x.ticks
 	x.ticks++
-	if turn%requestEveryTicks != 0 {
+	if rotation%requestEveryTicks != 0 {
 		return 0
 	}
 	var others []ident.PeerID
@@ -147,11 +147,11 @@ func (x *snapshotRequest) nextSource(own ident.StoreID) ident.PeerID {
 	}
 	// Choose where to ask for the missing data. Requests 0, 2, 4 and so on go to the source, the store that is known
 	// to have the data. The remaining requests go to each of "others" in turn.
-	turn /= requestEveryTicks
-	if turn%2 == 0 && source >= 0 {
+	rotation /= requestEveryTicks
+	if rotation%2 == 0 && source >= 0 {
 		return others[source]
 	}
-	return others[turn/2%len(others)]
+	return others[rotation/2%len(others)]
 }
 
 // serveSnapshotRequest sends a snapshot to a replica that needs one to start the generation. Any running replica of

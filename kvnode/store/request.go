@@ -125,7 +125,7 @@ func (r *Request) releaseView() {
 		return
 	}
 	if r.pin != nil {
-		r.pin.Snapshot().Release()
+		r.pin.FixedView().Release()
 		return
 	}
 	// Release the view if there is one. A write has a view only while measureWrite estimates how much memory the

@@ -40,7 +40,7 @@ type pageShard struct {
 	replica *replicaHandle
 	// view gives access to the shard's data. It is nil until retainView includes the shard in the scan page, and nil
 	// again if the shard is later left out.
-	view  engine.Snapshot
+	view  engine.FixedView
 	locks *fsm.Txns // the transaction locks on the data in the view
 	at    readTime
 	term  uint64 // term is the Raft term in which the shard's leadership was confirmed. It is 0 for a stale read.

@@ -19,7 +19,7 @@ import (
 //	txn.go            which steps are admitted
 //	response_sync.go  their responses wait until they are durable
 //	txn_locks.go      other requests wait for locks
-//	txn_turns.go      transactions that a locked range has aborted go first
+//	txn_precedence.go transactions that a locked range has aborted go first
 //	txn_drain.go      a shard stops taking parts, for a split or a backup
 //	txn_reads.go      reads of many keys that need no lock; the list of open transactions
 //	txn_report.go     abandoned transactions go to routers, figures to the driver and the metrics
@@ -33,9 +33,9 @@ type replicaTxns struct {
 	queues []*lockQueue
 	// held maps each key to the number of unanswered writes that have had to wait for a lock. New transactions may
 	// not lock these keys, so that the writes do not starve.
-	held   map[string]int
-	turns  turns
-	drains drains
+	held        map[string]int
+	precedences precedences
+	drains      drains
 	// ending is true while a split waits for the shard's prepared transactions to finish. Once they have finished,
 	// the leader ends the shard by proposing EndShard, and the two new shards take over.
 	ending bool
@@ -126,7 +126,7 @@ func (wt *workerTxns) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail 
 		}
 		h.txns.preparing.Add(1)
 	}
-	h.txns.turns.noteStep(c, r.beganUs())
+	h.txns.precedences.noteStep(c, r.beganUs())
 	wt.store.responseSyncer.expect()
 	r.proposal.Done = stepDone
 	return nil
@@ -164,7 +164,7 @@ func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command, beganUs
 		s.metrics.txns.refusedForDrain.Inc()
 		return busy(h.shard, 5, "shard %v takes no new transactions on these keys for a moment, because of a snapshot", h.shard)
 	// Refuse if an earlier write is waiting for one of the keys. Otherwise new locks could starve that write (X6, X40).
-	case h.txns.holdsKeyOf(c), h.txns.turns.precede(c, beganUs, s.config.Raft.Elapsed()):
+	case h.txns.holdsKeyOf(c), h.txns.precedences.precede(c, beganUs, s.config.Raft.Elapsed()):
 		s.metrics.txns.refusedForWrite.Inc()
 		return busy(h.shard, 1, "an earlier write waits for a key of the transaction in shard %v", h.shard)
 	}
@@ -222,7 +222,7 @@ func stepDone(p *fsm.Proposal) {
 		h.txns.conflicts.Add(1)
 		s.metrics.txns.conflicts.Inc()
 	}
-	r.reportTurn()
+	r.reportPrecedence()
 	response := responseOf(r, &p.Command, &p.Outcome)
 	// If this step of the transaction was refused, respond as for an ordinary write. Only a successful step may have
 	// to wait for a disk sync, because later steps rely on it.

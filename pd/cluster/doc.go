@@ -3,7 +3,7 @@
 // and the steps of recoveries and splits. A new shard starts in the same way as a recovered shard, but with empty
 // data (R20).
 //
-// Two packages use the View. pd/schedule gets a Snapshot, from which it plans replica moves and splits. pd/health
+// Two packages use the View. pd/schedule gets a Survey, from which it plans replica moves and splits. pd/health
 // gets an Inspector, from which it derives the issues of cluster health.
 //
 // A "term" here is the leadership of one placement driver, unless a comment speaks of Raft. A "record" is what etcd
@@ -45,7 +45,7 @@
 //	an issue of cluster health; the facts for it    pd/health; inspect*.go
 //	the disk threshold for new replicas             pd/placement/rules.go
 //	how the size of a disk becomes a weight         weights.go
-//	what the schedulers see                         snapshot.go, snapshot_build.go, locality.go
+//	what the schedulers see                         survey.go, survey_build.go, locality.go
 //	the lag at which a follower is caught up        readiness.go
 //	which replica may lead, host or count           internal/fitness/table.go
 //	when a copy makes room for its snapshot         room.go

@@ -18,7 +18,7 @@ func TestTheBalancerGivesNoLeaderToAStoreThatCannotLead(t *testing.T) {
 		pdpb.ProblemGarbageStuck:  "",
 		pdpb.ProblemExpiryBehind:  "",
 	} {
-		pc := placement.NewPlanContext(cluster.SnapshotWithProblem(t, kind), placement.Rules{}.WithDefaults())
+		pc := placement.NewPlanContext(cluster.SurveyWithProblem(t, kind), placement.Rules{}.WithDefaults())
 		filters := map[int]string{3: "no verdict"}
 		for _, v := range pc.LeaderVerdicts(&placement.Question{Shard: &pc.Shards[0]}) {
 			filters[int(v.Store)] = v.Filter

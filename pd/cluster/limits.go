@@ -65,7 +65,7 @@ const (
 	maxUnverifiedRouters = 16
 )
 
-// These limits apply to the cluster state that the schedulers see (snapshot_build.go).
+// These limits apply to the cluster state that the schedulers see (survey_build.go).
 const (
 	// settleTime is how long a new leading driver waits for stores that do not report, before it plans without them.
 	settleTime = 15 * time.Second

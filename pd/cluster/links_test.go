@@ -43,8 +43,8 @@ func TestAReplicaThatIsCutOffFromItsLeaderDoesNotCount(t *testing.T) {
 		w := formed(t) // store 1 leads shard 1, and store 2 shard 2
 		w.passWithLinks(1, links)
 		w.wants(w.Summary(w.now).ShardsFullyReplicated, 1)
-		w.wants(w.Snapshot(w.now).Shard(1).LiveVoters(), "[1 2]")
-		w.wants(w.Snapshot(w.now).Shard(2).LiveVoters(), "[1 2 3]")
+		w.wants(w.Survey(w.now).Shard(1).LiveVoters(), "[1 2]")
+		w.wants(w.Survey(w.now).Shard(2).LiveVoters(), "[1 2 3]")
 	}
 }
 
@@ -74,7 +74,7 @@ func TestSilenceCountsOnlyWhereHeartbeatsAreDue(t *testing.T) {
 		w := formed(t)
 		silence(w)
 		w.passWithLinks(1, reportedLinks{1: {{Store: 3, Inbound: true}, {Store: 99}}})
-		if links := w.Snapshot(w.now).BrokenLinks; len(links) > 0 {
+		if links := w.Survey(w.now).BrokenLinks; len(links) > 0 {
 			t.Errorf("%s: %v", name, links)
 		}
 	}

@@ -33,7 +33,7 @@ func TestAFormerMemberGetsOneNewIDOnceMostVotersKnowOfItsRemoval(t *testing.T) {
 	w, sync := withFormerMember(t)
 	w.SetInstructions(map[ident.StoreID][]*pdpb.Order{4: {sealAlone(w.shards[1].record)}})
 	sync(20, 19, 19)
-	w.wants(w.Snapshot(w.now).Shard(1).Departed, []ident.PeerID{ident.PeerID(reserved(1, 4).Peer)})
+	w.wants(w.Survey(w.now).Shard(1).Departed, []ident.PeerID{ident.PeerID(reserved(1, 4).Peer)})
 	w.wants(len(w.Instructions(w.sessions[4])), 0)
 	sync(20, 20, 19)
 	w.wants(w.Instructions(w.sessions[4])[0].GetSeal() != nil, true)
@@ -43,7 +43,7 @@ func TestAFormerMemberGetsOneNewIDOnceMostVotersKnowOfItsRemoval(t *testing.T) {
 	renewed.State = pdpb.ReplicaState_REPLICA_STATE_JOINING
 	w.report(4, false, renewed)
 	w.wants(len(w.Instructions(w.sessions[4])), 0)
-	w.wants(w.Snapshot(w.now).Shard(1).Waiting, []ident.PeerID{ident.PeerID(renewed.Peer)})
+	w.wants(w.Survey(w.now).Shard(1).Waiting, []ident.PeerID{ident.PeerID(renewed.Peer)})
 }
 
 func TestAFormerMemberKeepsItsCopyWhileThatOfAVoterIsDamaged(t *testing.T) {

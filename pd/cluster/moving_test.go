@@ -118,20 +118,20 @@ func TestAWaitingReplicaOfAnOldGenerationIsRecreated(t *testing.T) {
 	w.wants(w.instructions(4), "")
 	w.report(4, false, waiting)
 	w.wants(w.instructions(4), "")
-	w.wants(w.Snapshot(w.now).Shard(1).Waiting, []ident.PeerID(nil))
+	w.wants(w.Survey(w.now).Shard(1).Waiting, []ident.PeerID(nil))
 	for store := 1; store <= 3; store++ {
 		r := running(1, store, 1, 2<<32)
 		r.Epoch.Generation = 2
 		w.report(store, false, r)
 	}
 	w.wants(w.instructions(4), "Create 1")
-	w.wants(w.Snapshot(w.now).Shard(1).Waiting, []ident.PeerID(nil))
+	w.wants(w.Survey(w.now).Shard(1).Waiting, []ident.PeerID(nil))
 
 	waiting = proto.CloneOf(waiting)
 	waiting.Peer, waiting.Epoch.Generation = waiting.Peer+1, 2
 	w.report(4, false, waiting)
 	w.wants(w.instructions(4), "")
-	w.wants(w.Snapshot(w.now).Shard(1).Waiting, []ident.PeerID{ident.PeerID(waiting.Peer)})
+	w.wants(w.Survey(w.now).Shard(1).Waiting, []ident.PeerID{ident.PeerID(waiting.Peer)})
 }
 
 func TestAStoreThatLeftGetsNoFormInstruction(t *testing.T) {

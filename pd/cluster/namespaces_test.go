@@ -19,7 +19,7 @@ func TestTheUsageOfANamespaceIsTheTrafficOfAllRoutersAndTheLatestCount(t *testin
 	if n.Usage.StorageBytes != 100 || n.Usage.ReadsPerSecond != 5 {
 		t.Errorf("the usage is %v", n.Usage)
 	}
-	if in := w.Snapshot(w.now).Shard(ident.ShardID(n.Shard)).Split.Namespaces; len(in) != 1 || in[0].Bytes != 100 {
+	if in := w.Survey(w.now).Shard(ident.ShardID(n.Shard)).Split.Namespaces; len(in) != 1 || in[0].Bytes != 100 {
 		t.Errorf("its shard has %+v", in)
 	}
 }

@@ -34,7 +34,7 @@ func TestAChildIsComparedWithTheRestOfItsParentsRange(t *testing.T) {
 	w.splitAtOnce(1, 3, 950, 50)
 	w.splitAtOnce(4, 5, 30, 40)
 	want := SplitInfo{LacksTransactions: true, Range: partition.Range{Last: 1<<30 - 1}, ParentBytes: 1000, SiblingBytes: 70, SiblingHashes: 1 << 30}
-	if got := w.Snapshot(w.now).Shard(3).Split; !reflect.DeepEqual(got, want) {
+	if got := w.Survey(w.now).Shard(3).Split; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	if why := w.WhyNoShard(4); !strings.Contains(why, "has split into shards 5 and 6") {
@@ -49,11 +49,11 @@ func TestAVoidAttemptIsKnownFromItsRecord(t *testing.T) {
 	for _, record := range append(step.Children, step.Parent) {
 		w.ApplyShard(record, w.now)
 	}
-	if !w.Snapshot(w.now).Shard(1).Split.Running {
+	if !w.Survey(w.now).Shard(1).Split.Running {
 		t.Error("the split does not count as running")
 	}
 	w.ApplyShard(voided(step.Parent, voidMembers, w.now), w.now)
-	got := w.Snapshot(w.now).Shard(1).Split
+	got := w.Survey(w.now).Shard(1).Split
 	if got.Running || got.Failures != 1 || !got.FailedAt.Equal(w.now) || got.Failure != voidMembers {
 		t.Errorf("got %+v", got)
 	}

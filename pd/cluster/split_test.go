@@ -125,7 +125,7 @@ func TestASplitGoesThroughItsStates(t *testing.T) {
 	w := splittable(t)
 	w.beginSplit()
 	w.wants(w.instructions(2), "PrepareSplit 1")
-	w.wantsPart(w.Snapshot(w.now).Shard(1).Blocked, "operation 7")
+	w.wantsPart(w.Survey(w.now).Shard(1).Blocked, "operation 7")
 	w.reportStage(pdpb.SplitStage_SPLIT_STAGE_PREPARED)
 	w.wants(w.instructions(1)+"/"+w.instructions(2), "Mark 1/")
 
@@ -255,7 +255,7 @@ func TestAnOldCopyOfEtcdDiscardsNoChild(t *testing.T) {
 	w.report(2, true, begun(3, 2, 2), building(4, 2), running(2, 2, 2, 1))
 	w.wants(w.instructions(2), "")
 	w.wants(w.Inspect(w.now).Shard(1).SplitUnrecorded, true)
-	w.wants(w.Snapshot(w.now).Settled, false)
+	w.wants(w.Survey(w.now).Settled, false)
 }
 
 // withoutState returns a cluster in which store 1 alone had begun the children, and is gone.

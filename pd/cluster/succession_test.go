@@ -68,7 +68,7 @@ func TestASuccessorIsFilledAtOnceAndReadyAfterwards(t *testing.T) {
 	w.startAtAddressOf3(3)
 	w.wants(w.probe(4), "filling")
 	w.hearOnly(1, 2, 4)
-	w.wants(w.Snapshot(w.now).Store(3).Gone(), true)
+	w.wants(w.Survey(w.now).Store(3).Gone(), true)
 	w.wants(w.StopHolder(w.now), 0)
 	w.wants(w.probe(1), "ready")
 
@@ -89,7 +89,7 @@ func TestADiskThatIsMountedAgainSucceedsItsSuccessor(t *testing.T) {
 	w.hearOnly(1, 2)
 	w.connect(3, 1)
 	w.report(3, true, running(2, 3, 2, 1))
-	w.wants(w.Snapshot(w.now).Store(4).Gone(), true)
+	w.wants(w.Survey(w.now).Store(4).Gone(), true)
 	w.wants(w.probe(3), "filling")
 	w.settleOn(1, 1, 2, 3)
 	w.wants(w.probe(3), "ready")
@@ -100,13 +100,13 @@ func TestAnAddressAloneMakesNoSuccessor(t *testing.T) {
 	moved := formed(t) // store 4 has its own data, and was given the address of a store that restarts
 	moved.startAtAddressOf3(0)
 	moved.hearOnly(1, 2, 4)
-	moved.wants(moved.Snapshot(moved.now).Store(3).Gone(), false)
+	moved.wants(moved.Survey(moved.now).Store(3).Gone(), false)
 
 	twins := formed(t) // store 4 advertises a wrong address
 	twins.startAtAddressOf3(3)
 	twins.hearOnly(1, 2, 3, 4)
 	twins.hearOnly(1, 2, 4)
-	twins.wants(twins.Snapshot(twins.now).Store(3).Gone(), false)
+	twins.wants(twins.Survey(twins.now).Store(3).Gone(), false)
 }
 
 func TestARecoveryWaitsForASucceededStoreThatLedLast(t *testing.T) {

@@ -71,18 +71,18 @@ func TestTheLossOfLogsOnDiskInAPowerFailureNamesHalfTransactions(t *testing.T) {
 func TestSplitsAreHarmlessOnceTheShardAndAllRoutersHaveTransactions(t *testing.T) {
 	w := formed(t)
 	w.attachAt(level.Transactions)
-	w.wantsPart(w.Snapshot(w.now).SplitHazard, "the cluster is below feature level 6")
+	w.wantsPart(w.Survey(w.now).SplitHazard, "the cluster is below feature level 6")
 
 	w.SetLevel(level.Transactions)
 	raised := running(1, 1, 1, 1)
 	raised.Level = uint32(level.Transactions)
 	w.report(1, false, raised)
-	snap := w.Snapshot(w.now)
-	w.wants(snap.SplitHazard, "")
-	w.wants([]bool{snap.Shard(1).Split.LacksTransactions, snap.Shard(2).Split.LacksTransactions}, []bool{false, true})
+	survey := w.Survey(w.now)
+	w.wants(survey.SplitHazard, "")
+	w.wants([]bool{survey.Shard(1).Split.LacksTransactions, survey.Shard(2).Split.LacksTransactions}, []bool{false, true})
 	w.wants([]bool{w.SplitBreaksPrograms(1), w.SplitBreaksPrograms(2)}, []bool{false, true})
 
 	w.attachAt(level.Watch)
-	w.wantsPart(w.Snapshot(w.now).SplitHazard, "router r:5 does not support")
+	w.wantsPart(w.Survey(w.now).SplitHazard, "router r:5 does not support")
 	w.wants(w.SplitBreaksPrograms(1), true)
 }

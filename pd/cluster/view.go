@@ -27,7 +27,7 @@ import (
 //  2. Call Connect to open a session for a store's heartbeat stream, and pass each report to ApplyReport. The first
 //     report is full, and later ones list only what has changed.
 //  3. Ask the view what to send (Instructions, Routes) and which records to change (Due, Resolutions, SplitSteps,
-//     DueLevel). Call Snapshot for the schedulers' input, and Inspect for that of pd/health.
+//     DueLevel). Call Survey for the schedulers' input, and Inspect for that of pd/health.
 //  4. Write each changed record to etcd, and only then apply it as in step 1. Apply store records in the order of
 //     their etcd revisions.
 //
@@ -77,7 +77,7 @@ type View struct {
 	// sorted caches the shards in the order of their IDs. The field byRange caches them in the order of their hash
 	// ranges. Each list is nil when it must be rebuilt.
 	sorted, byRange []*shard
-	// medianWrite is the median write latency of the stores at the last cluster snapshot.
+	// medianWrite is the median write latency of the stores at the last survey.
 	medianWrite time.Duration
 	// fences counts the fences that NextFence has issued since this driver became the leader.
 	fences uint64

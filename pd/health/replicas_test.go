@@ -54,7 +54,7 @@ func TestAMajorityThatNeedsAHungDiskIsAnOutage(t *testing.T) {
 	w := formed(t)
 	w.reportStats(3, withProblem(pdpb.ProblemDiskHung))
 	w.wants(w.status().Details[0].Outage, false)
-	w.wants(w.Snapshot(w.now).Store(3).Conditions, fitness.DiskHung)
+	w.wants(w.Survey(w.now).Store(3).Conditions, fitness.DiskHung)
 	w.reportStats(2, withProblem(pdpb.ProblemDiskHung))
 	w.wants(w.status().Details[0].Outage, true)
 }

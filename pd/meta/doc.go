@@ -4,7 +4,7 @@
 // One driver leads at a time, and its period as leader is called a Term. All writes go through Term.commit, and
 // succeed only while the driver's election key exists. So a leader that was deposed without noticing changes nothing.
 // In addition, store and shard records change by compare-and-swap. When a Term ends, callers must discard all that
-// they have read. The only cache in this package is the Snapshot, from which stores get their backup copies of the
+// they have read. The only cache in this package is the RecordSet, from which stores get their backup copies of the
 // records.
 //
 // A write whose response was lost may have taken effect. Every method is therefore made safe to retry: it reads the

@@ -105,7 +105,7 @@ func campaign(ctx context.Context, session *concurrency.Session, self Candidate)
 	}
 	return &Term{
 		etcd: session.Client(), session: session, key: election.Key(), revision: election.Rev(),
-		snapshots: snapshotCache{lock: make(chan struct{}, 1)},
+		recordSets: recordSetCache{lock: make(chan struct{}, 1)},
 	}, nil
 }
 

@@ -15,10 +15,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Snapshot is an immutable view of all the driver's records in etcd at one moment. The driver uses it to update each
+// RecordSet is an immutable view of all the driver's records in etcd at one moment. The driver uses it to update each
 // store's backup copy of these records (R51). An update needs no list of deletions, because records are never
 // deleted.
-type Snapshot struct {
+type RecordSet struct {
 	term, nonce, base uint64
 	// revision is the etcd revision of the most recently changed record.
 	revision int64
@@ -28,12 +28,12 @@ type Snapshot struct {
 
 // Version returns a number that grows with each change of a record. It keeps growing when the leader changes, and
 // when etcd is rebuilt from the stores' copies.
-func (s *Snapshot) Version() uint64 { return s.base + uint64(s.revision) }
+func (s *RecordSet) Version() uint64 { return s.base + uint64(s.revision) }
 
 // Since returns the records that have changed after the given version, or all records for version zero. The driver
 // sends the result to a store, to update the store's copy of etcd's records. A nonzero version must come from a
-// Snapshot of the same Term.
-func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
+// RecordSet of the same Term.
+func (s *RecordSet) Since(version uint64) *pdpb.RecordsCopy {
 	update := &pdpb.RecordsCopy{Term: s.term, TermNonce: s.nonce, Version: s.Version(), Since: version, Records: map[string][]byte{}}
 	for _, kv := range slices.Backward(s.records) {
 		if s.base+uint64(kv.ModRevision) <= version {
@@ -44,29 +44,29 @@ func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
 	return update
 }
 
-// The driver sends copies of etcd's records to the stores in heartbeat responses. snapshotCache keeps the latest
-// Snapshot of these records, so that a heartbeat need not read etcd.
-type snapshotCache struct {
-	// The counter "changes" is incremented to invalidate the cached snapshot. That happens after each write of a
-	// record in the snapshot. It also happens after Term.Read, which may have seen a timed-out write that took effect
+// The driver sends copies of etcd's records to the stores in heartbeat responses. recordSetCache keeps the latest
+// RecordSet, so that a heartbeat need not read etcd.
+type recordSetCache struct {
+	// The counter "changes" is incremented to invalidate the cached record set. That happens after each write of a
+	// record in the record set. It also happens after Term.Read, which may have seen a timed-out write that took effect
 	// late.
 	changes atomic.Uint64
 
-	// lock guards the fields below. It is held while a new snapshot is read from etcd, because other callers must
-	// wait for that snapshot anyway. It is a channel, which lets a waiter give up.
+	// lock guards the fields below. It is held while a new record set is read from etcd, because other callers must
+	// wait for that record set anyway. It is a channel, which lets a waiter give up.
 	lock   chan struct{}
-	latest *Snapshot
+	latest *RecordSet
 	// covers is the value that the "changes" counter had before "latest" was read. If the counter is higher now,
 	// "latest" may be stale.
 	covers uint64
 }
 
-// Snapshot returns the current etcd records, for the stores to keep as a backup. The result may come from a cache.
+// RecordSet returns the current etcd records, for the stores to keep as a backup. The result may come from a cache.
 // Even so, it includes everything that t has written, and everything that t.Read has returned.
-func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
+func (t *Term) RecordSet(ctx context.Context) (*RecordSet, error) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	c := &t.snapshots
+	c := &t.recordSets
 	needed := c.changes.Load()
 	select {
 	case c.lock <- struct{}{}:
@@ -86,14 +86,14 @@ func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 	return next, nil
 }
 
-// readChanges returns an up-to-date snapshot of etcd's records. It reads only what has changed since the previous
-// snapshot, which may be nil.
+// readChanges returns an up-to-date RecordSet. It reads only what has changed since the previous
+// record set, which may be nil.
 //
 // After the read, it confirms that this driver still leads. Without that check, stores could receive the next
 // leader's writes labelled as this driver's. The next leader would know of no such writes by this driver, and
 // conclude that etcd has lost data.
-func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error) {
-	next := &Snapshot{term: t.Number(), nonce: t.nonce, base: t.base}
+func (t *Term) readChanges(ctx context.Context, was *RecordSet) (*RecordSet, error) {
+	next := &RecordSet{term: t.Number(), nonce: t.nonce, base: t.base}
 	if was != nil {
 		next.revision, next.records = was.revision, slices.Clone(was.records)
 	}

@@ -20,15 +20,15 @@ type History []PastTerm
 type PastTerm struct {
 	Term  uint64 `json:"term"`
 	Nonce uint64 `json:"nonce"`
-	// First is the version that etcd's records had when the term began (see Snapshot.Version).
+	// First is the version that etcd's records had when the term began (see RecordSet.Version).
 	First uint64 `json:"first"`
 }
 
 // ExtendHistory adds this driver's term as leader to the list of recent terms in etcd, and returns the list. It also
-// gives the term a random ID, the nonce. Call it before Term.Snapshot, which labels its result with the nonce.
+// gives the term a random ID, the nonce. Call it before Term.RecordSet, which labels its result with the nonce.
 func (t *Term) ExtendHistory(ctx context.Context) (History, error) {
 	t.nonce = rand.Uint64() | 1
-	snapshot, err := t.Snapshot(ctx)
+	recordSet, err := t.RecordSet(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func (t *Term) ExtendHistory(ctx context.Context) (History, error) {
 	if err := t.readJSON(ctx, historyKey, &h); err != nil {
 		return nil, err
 	}
-	h = append(h, PastTerm{Term: t.Number(), Nonce: t.nonce, First: snapshot.Version()})
+	h = append(h, PastTerm{Term: t.Number(), Nonce: t.nonce, First: recordSet.Version()})
 	h = h[max(0, len(h)-maxHistory):]
 	return h, t.writeJSON(ctx, historyKey, h)
 }

@@ -30,9 +30,9 @@ func (d *dyingKV) Txn(ctx context.Context) clientv3.Txn {
 	return d.KV.Txn(ctx)
 }
 
-func snapshotOf(t *testing.T, term *Term) *Snapshot {
+func recordSetOf(t *testing.T, term *Term) *RecordSet {
 	t.Helper()
-	s, err := term.Snapshot(t.Context())
+	s, err := term.RecordSet(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestARebuildIsWholeOrAbsentAfterACrashAtAnyWrite(t *testing.T) {
 			etcd := member.Client(t)
 			term := newTerm(t, etcd, "a")
 			admit(t, term, request("former", 1, 1))
-			want := Image(snapshotOf(t, term).Since(0).Records)
+			want := Image(recordSetOf(t, term).Since(0).Records)
 
 			etcd.KV = &dyingKV{etcd.KV, writes}
 			staged := term.Stage(t.Context(), image) == nil
@@ -62,24 +62,24 @@ func TestARebuildIsWholeOrAbsentAfterACrashAtAnyWrite(t *testing.T) {
 			if err := next.Prepare(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if got := snapshotOf(t, next).Since(0).Records; !maps.EqualFunc(got, want, bytes.Equal) || staged != (next.Number() > 1000000) {
+			if got := recordSetOf(t, next).Since(0).Records; !maps.EqualFunc(got, want, bytes.Equal) || staged != (next.Number() > 1000000) {
 				t.Errorf("staged %v: term %d has %d records, want %d", staged, next.Number(), len(got), len(want))
 			}
 		})
 	}
 }
 
-func TestASnapshotHasEveryWriteOfItsTermAndNoLaterOne(t *testing.T) {
+func TestARecordSetHasEveryWriteOfItsTermAndNoLaterOne(t *testing.T) {
 	term := newTerm(t, member.Client(t), "a")
 	admit(t, term, request("x", 1, 1))
-	before := snapshotOf(t, term).Version()
+	before := recordSetOf(t, term).Version()
 	admit(t, term, request("x", 2, 2))
-	if got := snapshotOf(t, term).Since(before).Records; len(got) != 1 || got[storeKey(1)] == nil {
+	if got := recordSetOf(t, term).Since(before).Records; len(got) != 1 || got[storeKey(1)] == nil {
 		t.Errorf("the update has %q", got)
 	}
 	admit(t, term, request("x", 3, 3))
 	newTerm(t, member.Client(t), "a")
-	if _, err := term.Snapshot(t.Context()); !errors.Is(err, ErrDeposed) {
+	if _, err := term.RecordSet(t.Context()); !errors.Is(err, ErrDeposed) {
 		t.Errorf("a deposed term reads a snapshot: %v", err)
 	}
 }
@@ -93,12 +93,12 @@ func TestVerificationsDoNotChangeTheStoresCopies(t *testing.T) {
 	}
 	admit(t, term, request("x", 1, 1))
 	write(&pdpb.VerifyRecord{GoodMs: 1})
-	copied := snapshotOf(t, term)
+	copied := recordSetOf(t, term)
 	write(nil)
-	if snapshotOf(t, term) != copied {
+	if recordSetOf(t, term) != copied {
 		t.Error("a verification makes the driver read all records again")
 	}
-	if first := snapshotOf(t, newTerm(t, member.Client(t), "a")).Version(); first != copied.Version() {
+	if first := recordSetOf(t, newTerm(t, member.Client(t), "a")).Version(); first != copied.Version() {
 		t.Errorf("the next term begins at version %d, and the stores have %d", first, copied.Version())
 	}
 }

@@ -60,7 +60,7 @@ func ReadCluster(ctx context.Context, etcd clientv3.KV) (Cluster, bool, error) {
 
 // Read returns the records of all stores and shards, and the plan for the initial shards.
 func (t *Term) Read(ctx context.Context) (Records, error) {
-	defer t.snapshots.changes.Add(1)
+	defer t.recordSets.changes.Add(1)
 	stores, err := t.readPrefix(ctx, storePrefix, 0)
 	if err != nil {
 		return Records{}, err

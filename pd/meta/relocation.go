@@ -63,11 +63,11 @@ func (t *Term) CancelRelocation(ctx context.Context, r Relocation) error {
 // Relocate records that the drivers run at new addresses. Use it if etcd still has its data. If the drivers had to
 // start a new etcd, use Import instead.
 func (t *Term) Relocate(ctx context.Context) error {
-	snapshot, err := t.Snapshot(ctx)
+	recordSet, err := t.RecordSet(ctx)
 	if err != nil {
 		return err
 	}
-	image := Image(snapshot.Since(0).Records)
+	image := Image(recordSet.Since(0).Records)
 	if err := image.Relocate(); err != nil {
 		return err
 	}

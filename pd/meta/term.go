@@ -34,8 +34,8 @@ type Term struct {
 	base uint64
 	// nonce is a random ID for this period of leadership, set by ExtendHistory. Term.Number alone is not unique,
 	// because it can repeat after etcd's data directory was cloned or restored.
-	nonce     uint64
-	snapshots snapshotCache
+	nonce      uint64
+	recordSets recordSetCache
 }
 
 // Number returns the term's number. Later terms have higher numbers, even after a lost etcd was rebuilt from the
@@ -79,7 +79,7 @@ func (t *Term) commit(ctx context.Context, conditions []clientv3.Cmp, writes []c
 	defer cancel()
 
 	if slices.ContainsFunc(writes, changesRecord) {
-		defer t.snapshots.changes.Add(1)
+		defer t.recordSets.changes.Add(1)
 	}
 	mine := clientv3.Compare(clientv3.CreateRevision(t.key), "=", t.revision)
 	resp, err := t.etcd.Txn(ctx).

@@ -115,17 +115,17 @@ func (c *Controller) Book(pc *placement.PlanContext) {
 
 // Advance ends the operations that are done, impossible or timed out. It returns the next actions of the operations
 // that still run, and the records of the operations that it has ended.
-func (c *Controller) Advance(snap *cluster.Snapshot) (acts []*Act, ended []Record) {
+func (c *Controller) Advance(survey *cluster.Survey) (acts []*Act, ended []Record) {
 	for _, op := range c.Running() {
-		sh := snap.Shard(op.Shard)
-		if outcome, reason := op.advance(snap, sh); outcome != running {
+		sh := survey.Shard(op.Shard)
+		if outcome, reason := op.advance(survey, sh); outcome != running {
 			if outcome == TimedOut || outcome == Done {
-				c.updateMisses(op, outcome == TimedOut, snap.At)
+				c.updateMisses(op, outcome == TimedOut, survey.At)
 			}
-			ended = append(ended, c.end(op, outcome, reason, snap.At))
+			ended = append(ended, c.end(op, outcome, reason, survey.At))
 			continue
 		}
-		if act := op.act(snap, sh); act != nil {
+		if act := op.act(survey, sh); act != nil {
 			acts = append(acts, act)
 		}
 	}
@@ -144,17 +144,17 @@ func (c *Controller) end(op *Operation, outcome Outcome, reason string, now time
 
 // advance moves the operation to its first unfinished step. If the operation is done, has timed out or has become
 // impossible, advance returns that outcome and the reason. Otherwise it returns "running".
-func (op *Operation) advance(snap *cluster.Snapshot, sh *cluster.ShardInfo) (outcome Outcome, reason string) {
+func (op *Operation) advance(survey *cluster.Survey, sh *cluster.ShardInfo) (outcome Outcome, reason string) {
 	switch {
 	case sh == nil || sh.Generation != op.Generation:
 		return GivenUp, "the shard was recovered"
 	case sh.Blocked != "":
 		return GivenUp, sh.Blocked
 	}
-	if lost := op.lostTarget(snap, sh); lost != "" {
+	if lost := op.lostTarget(survey, sh); lost != "" {
 		return GivenUp, lost
 	}
-	if lost := op.lostMember(snap); lost != "" {
+	if lost := op.lostMember(survey); lost != "" {
 		return GivenUp, lost
 	}
 	at := slices.IndexFunc(op.Steps, func(s Step) bool { return !s.Done(sh) })
@@ -166,10 +166,10 @@ func (op *Operation) advance(snap *cluster.Snapshot, sh *cluster.ShardInfo) (out
 	}
 	if received := op.Received(sh); at != op.at || received > op.received {
 		op.at = at
-		op.since = snap.At
+		op.since = survey.At
 		op.received = received
 	}
-	reason = op.overdue(sh, snap.At)
+	reason = op.overdue(sh, survey.At)
 	if reason == "" {
 		return running, ""
 	}
@@ -203,12 +203,12 @@ func (op *Operation) totalTimeout(sh *cluster.ShardInfo) (sum time.Duration) {
 // lostMember checks the stores that are to hold the shard's voters after the operation. If one is down or removed,
 // the operation should be given up, so that the shard can be repaired. The result is the reason, or "". Urgent
 // operations are exempt, because they may be the repair itself.
-func (op *Operation) lostMember(snap *cluster.Snapshot) string {
+func (op *Operation) lostMember(survey *cluster.Survey) string {
 	if op.Urgent {
 		return ""
 	}
 	for _, id := range op.To.Voters {
-		if store := snap.Store(id); store == nil || store.Gone() {
+		if store := survey.Store(id); store == nil || store.Gone() {
 			return fmt.Sprintf("store %v is gone, and repair comes first", id)
 		}
 	}
@@ -217,13 +217,13 @@ func (op *Operation) lostMember(snap *cluster.Snapshot) string {
 
 // lostTarget checks the stores that are still to receive a replica. If one is gone or draining, the operation should
 // be given up. The result is the reason, or "".
-func (op *Operation) lostTarget(snap *cluster.Snapshot, sh *cluster.ShardInfo) string {
+func (op *Operation) lostTarget(survey *cluster.Survey, sh *cluster.ShardInfo) string {
 	for _, step := range op.Steps {
 		add, ok := step.(AddLearner)
 		if !ok || add.Done(sh) {
 			continue
 		}
-		switch store := snap.Store(add.Store); {
+		switch store := survey.Store(add.Store); {
 		case store == nil || store.Gone():
 			return fmt.Sprintf("store %v is gone", add.Store)
 		case store.Draining:
@@ -265,16 +265,16 @@ func (op *Operation) weakens(step Step, sh *cluster.ShardInfo) string {
 
 // act returns the next action of the current step. It returns nil if the step must wait, for example because the
 // shard has no known leader.
-func (op *Operation) act(snap *cluster.Snapshot, sh *cluster.ShardInfo) *Act {
+func (op *Operation) act(survey *cluster.Survey, sh *cluster.ShardInfo) *Act {
 	step := op.Steps[op.at]
 	if sh.Leader == 0 {
 		op.waits = "the shard has no leader"
 		return nil
 	}
-	if transfer, ok := unplannedTransfer(step, snap, sh); ok {
+	if transfer, ok := unplannedTransfer(step, survey, sh); ok {
 		step = transfer
 	}
-	op.waits = step.Blocker(snap, sh)
+	op.waits = step.Blocker(survey, sh)
 	if op.waits != "" {
 		return nil
 	}
@@ -284,7 +284,7 @@ func (op *Operation) act(snap *cluster.Snapshot, sh *cluster.ShardInfo) *Act {
 // unplannedTransfer returns a leader transfer if the operation is about to remove the leader's replica, and its own
 // steps cannot avoid that. Either the replica has won an election since the steps were planned, or the planned new
 // leader is down.
-func unplannedTransfer(step Step, snap *cluster.Snapshot, sh *cluster.ShardInfo) (transfer TransferLeader, ok bool) {
+func unplannedTransfer(step Step, survey *cluster.Survey, sh *cluster.ShardInfo) (transfer TransferLeader, ok bool) {
 	switch s := step.(type) {
 	case Change:
 		transfer.Away = s.Remove
@@ -297,7 +297,7 @@ func unplannedTransfer(step Step, snap *cluster.Snapshot, sh *cluster.ShardInfo)
 		return transfer, false
 	}
 	for _, transfer.To = range minus(sh.LiveVoters(), transfer.Away) {
-		if transfer.Blocker(snap, sh) == "" {
+		if transfer.Blocker(survey, sh) == "" {
 			return transfer, true
 		}
 	}

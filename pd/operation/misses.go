@@ -67,15 +67,15 @@ func (c *Controller) bookMisses(pc *placement.PlanContext) {
 }
 
 // Notices returns a health notice for each store that the schedulers currently avoid.
-func (c *Controller) Notices(snap *cluster.Snapshot) []health.Issue {
+func (c *Controller) Notices(survey *cluster.Survey) []health.Issue {
 	var all []health.Issue
-	for i := range snap.Stores {
-		m, missed := c.misses[snap.Stores[i].ID]
+	for i := range survey.Stores {
+		m, missed := c.misses[survey.Stores[i].ID]
 		if !missed {
 			continue
 		}
-		if left := m.pause() - snap.At.Sub(m.last); left > 0 {
-			all = append(all, health.Avoided(snap.Stores[i].ID, fmt.Sprintf("for another %.0f s: a transfer to it timed out", left.Seconds())))
+		if left := m.pause() - survey.At.Sub(m.last); left > 0 {
+			all = append(all, health.Avoided(survey.Stores[i].ID, fmt.Sprintf("for another %.0f s: a transfer to it timed out", left.Seconds())))
 		}
 	}
 	return all

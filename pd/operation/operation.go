@@ -43,7 +43,7 @@ type Operation struct {
 
 // New plans the steps that give a shard the voters, learners and leader of the given layout. It does not start the
 // operation.
-func New(snap *cluster.Snapshot, sh *cluster.ShardInfo, to Layout, by, why string) (*Operation, error) {
+func New(survey *cluster.Survey, sh *cluster.ShardInfo, to Layout, by, why string) (*Operation, error) {
 	if sh.Blocked != "" {
 		return nil, fmt.Errorf("shard %v: %s", sh.ID, sh.Blocked)
 	}
@@ -52,7 +52,7 @@ func New(snap *cluster.Snapshot, sh *cluster.ShardInfo, to Layout, by, why strin
 		if peer := sh.Peer(on); peer != nil {
 			return peer.Live
 		}
-		store := snap.Store(on)
+		store := survey.Store(on)
 		return store != nil && store.Connected()
 	})
 	if err != nil {
@@ -127,22 +127,22 @@ func (op *Operation) Book(pc *placement.PlanContext, sh *cluster.ShardInfo) {
 	pc.PutTarget(sh, stores)
 	for _, id := range stores {
 		if sh.Peer(id) == nil {
-			pc.PutReplica(pc.Snapshot, id, sh, 1)
+			pc.PutReplica(pc.Survey, id, sh, 1)
 		}
 	}
 	for i := range sh.Peers {
 		if on := sh.Peers[i].Store(); !op.To.Has(on) {
-			pc.PutReplica(pc.Snapshot, on, sh, -1)
+			pc.PutReplica(pc.Survey, on, sh, -1)
 		}
 	}
 	for _, step := range op.Steps {
 		if add, ok := step.(AddLearner); ok && !add.Done(sh) {
-			pc.PutState(pc.Snapshot, op.sender(sh), add.Store, sh)
+			pc.PutState(pc.Survey, op.sender(sh), add.Store, sh)
 		}
 	}
 	if transferee := op.Transferee(sh); transferee != 0 && transferee != sh.Leader.Store() {
-		pc.PutLeader(pc.Snapshot, sh.Leader.Store(), sh, -1)
-		pc.PutLeader(pc.Snapshot, transferee, sh, 1)
+		pc.PutLeader(pc.Survey, sh.Leader.Store(), sh, -1)
+		pc.PutLeader(pc.Survey, transferee, sh, 1)
 	}
 }
 

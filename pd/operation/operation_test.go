@@ -9,24 +9,24 @@ import (
 )
 
 func TestAnElectionDoesNotRepeatTheTransferToASender(t *testing.T) {
-	scene := cluster.Snapshot{Shards: []cluster.ShardInfo{{ID: 1}}}
+	scene := cluster.Survey{Shards: []cluster.ShardInfo{{ID: 1}}}
 	for id := range ident.StoreID(4) {
 		scene.Stores = append(scene.Stores, cluster.StoreInfo{ID: id + 1, State: metapb.StoreState_STORE_STATE_UP})
 	}
-	snap := cluster.NewSnapshot(scene)
-	sh := snap.Shard(1)
+	survey := cluster.NewSurvey(scene)
+	sh := survey.Shard(1)
 	for id := range ident.StoreID(3) {
 		sh.Peers = append(sh.Peers, cluster.PeerInfo{ID: ident.NewPeerID(id+1, 1, 1), Role: metapb.PeerRole_PEER_ROLE_VOTER, Live: id < 2, CaughtUp: id < 2})
 	}
 	sh.Leader = sh.Peer(1).ID
-	op, err := New(snap, sh, Of(sh).Without(3).With(4), "repair", "store 3 is lost")
+	op, err := New(survey, sh, Of(sh).Without(3).With(4), "repair", "store 3 is lost")
 	if err != nil {
 		t.Fatal(err)
 	}
 	op.SendFrom(2)
 	wantStep := func(want int) {
 		t.Helper()
-		outcome, reason := op.advance(snap, sh)
+		outcome, reason := op.advance(survey, sh)
 		if at, step, _ := op.Step(); outcome != running || at != want {
 			t.Errorf("with the leader %v, the operation is at %q, and has ended because of %q", sh.Leader, step, reason)
 		}

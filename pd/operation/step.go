@@ -18,7 +18,7 @@ type Step interface {
 	// Done reports whether there is nothing left to do.
 	Done(sh *cluster.ShardInfo) bool
 	// Blocker returns the reason why the step must wait, or "" if the step can proceed.
-	Blocker(snap *cluster.Snapshot, sh *cluster.ShardInfo) string
+	Blocker(survey *cluster.Survey, sh *cluster.ShardInfo) string
 	// Act returns the step's next action, or nil if there is nothing to do but wait.
 	Act(sh *cluster.ShardInfo) *Act
 	// Timeout is how long the step may last without progress.
@@ -62,8 +62,8 @@ func (s AddLearner) Done(sh *cluster.ShardInfo) bool {
 }
 
 // Blocker makes the step wait while the store is not connected.
-func (s AddLearner) Blocker(snap *cluster.Snapshot, _ *cluster.ShardInfo) string {
-	if store := snap.Store(s.Store); store == nil || !store.Connected() {
+func (s AddLearner) Blocker(survey *cluster.Survey, _ *cluster.ShardInfo) string {
+	if store := survey.Store(s.Store); store == nil || !store.Connected() {
 		return fmt.Sprintf("store %v is not connected", s.Store)
 	}
 	return ""
@@ -115,7 +115,7 @@ func (s Change) Done(sh *cluster.ShardInfo) bool {
 
 // Blocker returns the reason why the change must wait, or "". It counts the live voters of the old and the new
 // configuration again, because the change may have become unsafe since it was planned.
-func (s Change) Blocker(_ *cluster.Snapshot, sh *cluster.ShardInfo) string {
+func (s Change) Blocker(_ *cluster.Survey, sh *cluster.ShardInfo) string {
 	for _, id := range s.Promote {
 		switch p := sh.Peer(id); {
 		case p == nil:
@@ -198,14 +198,14 @@ func (s TransferLeader) Done(sh *cluster.ShardInfo) bool {
 }
 
 // Blocker returns the reason why the target store cannot take over the leadership now, or "".
-func (s TransferLeader) Blocker(snap *cluster.Snapshot, sh *cluster.ShardInfo) string {
+func (s TransferLeader) Blocker(survey *cluster.Survey, sh *cluster.ShardInfo) string {
 	voters, _ := sh.Voters()
 	live := sh.LiveVoters()
-	link, broken := snap.BrokenLinks.Between(s.To, live...)
+	link, broken := survey.BrokenLinks.Between(s.To, live...)
 	switch p := sh.Peer(s.To); {
 	case p == nil || !p.Votes():
 		return fmt.Sprintf("store %v has no voter", s.To)
-	case broken && (!p.Live || 2*snap.BrokenLinks.Reached(s.To, live) <= voters):
+	case broken && (!p.Live || 2*survey.BrokenLinks.Reached(s.To, live) <= voters):
 		return link.String()
 	case !p.Live:
 		return fmt.Sprintf("the replica on store %v is not running", s.To)

@@ -31,23 +31,23 @@ func shardOf(layout string, dead ...ident.StoreID) *cluster.ShardInfo {
 	return sh
 }
 
-func stores(n int) *cluster.Snapshot {
-	snap := cluster.Snapshot{At: time.Unix(1_000_000, 0), Settled: true}
+func stores(n int) *cluster.Survey {
+	survey := cluster.Survey{At: time.Unix(1_000_000, 0), Settled: true}
 	for i := range n {
-		snap.Stores = append(snap.Stores, cluster.StoreInfo{ID: ident.StoreID(i + 1), State: metapb.StoreState_STORE_STATE_UP, Weight: 1})
+		survey.Stores = append(survey.Stores, cluster.StoreInfo{ID: ident.StoreID(i + 1), State: metapb.StoreState_STORE_STATE_UP, Weight: 1})
 	}
-	return cluster.NewSnapshot(snap)
+	return cluster.NewSurvey(survey)
 }
 
 // A step that was safe when planned may be unsafe when it runs.
 func TestLeadershipGoesOnlyToAStoreThatReachesAMajority(t *testing.T) {
-	snap, sh := stores(5), shardOf("1* 2 3 4 5")
-	snap.BrokenLinks = cluster.BrokenLinks{{From: 2, To: 3}: {}, {From: 4, To: 2}: {}}
-	if got := (TransferLeader{To: 2}).Blocker(snap, sh); got != "" {
+	survey, sh := stores(5), shardOf("1* 2 3 4 5")
+	survey.BrokenLinks = cluster.BrokenLinks{{From: 2, To: 3}: {}, {From: 4, To: 2}: {}}
+	if got := (TransferLeader{To: 2}).Blocker(survey, sh); got != "" {
 		t.Errorf("with three of five: %q", got)
 	}
-	snap.BrokenLinks[cluster.Link{From: 2, To: 5}] = cluster.LinkFault{}
-	if got := (TransferLeader{To: 2}).Blocker(snap, sh); got != "store 2 cannot reach store 3" {
+	survey.BrokenLinks[cluster.Link{From: 2, To: 5}] = cluster.LinkFault{}
+	if got := (TransferLeader{To: 2}).Blocker(survey, sh); got != "store 2 cannot reach store 3" {
 		t.Errorf("with two of five: %q", got)
 	}
 }
@@ -114,16 +114,16 @@ func TestARemovalIsGivenUpIfItsVoterIsNoLongerSurplus(t *testing.T) {
 		{"repair", shardOf("1* 2 4"), "too few voters would be left"},
 		{Admin, shardOf("1* 2 3 4", 3), ""},
 	} {
-		snap, controller := stores(4), NewController()
-		op, err := New(snap, shardOf("1* 2 3 4"), parse("1 2 3"), c.by, "four are more than three")
+		survey, controller := stores(4), NewController()
+		op, err := New(survey, shardOf("1* 2 3 4"), parse("1 2 3"), c.by, "four are more than three")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := controller.Take(op, snap.At); err != nil {
+		if err := controller.Take(op, survey.At); err != nil {
 			t.Fatal(err)
 		}
-		snap.Shards = []cluster.ShardInfo{*c.now}
-		acts, ended := controller.Advance(snap)
+		survey.Shards = []cluster.ShardInfo{*c.now}
+		acts, ended := controller.Advance(survey)
 		got := ""
 		for _, r := range ended {
 			got = r.Reason
@@ -136,21 +136,21 @@ func TestARemovalIsGivenUpIfItsVoterIsNoLongerSurplus(t *testing.T) {
 
 // Leadership leaves the transfer target, or returns to the outgoing store.
 func TestAnUndoneStepIsRepeated(t *testing.T) {
-	snap, from := stores(4), shardOf("1* 2 3")
-	op, err := New(snap, from, parse("2 3 4"), "test", "why not")
+	survey, from := stores(4), shardOf("1* 2 3")
+	op, err := New(survey, from, parse("2 3 4"), "test", "why not")
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := NewController()
-	if err := c.Take(op, snap.At); err != nil {
+	if err := c.Take(op, survey.At); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Take(&Operation{Shard: 7}, snap.At); err == nil {
+	if err := c.Take(&Operation{Shard: 7}, survey.At); err == nil {
 		t.Error("two operations for one shard")
 	}
 	step := func(layout string) string {
-		snap.Shards = []cluster.ShardInfo{*shardOf(layout)}
-		_, ended := c.Advance(snap)
+		survey.Shards = []cluster.ShardInfo{*shardOf(layout)}
+		_, ended := c.Advance(survey)
 		if len(ended) > 0 {
 			return ended[0].Message()
 		}
@@ -172,30 +172,30 @@ func TestAnUndoneStepIsRepeated(t *testing.T) {
 }
 
 func TestAnOperationEndsWithAReason(t *testing.T) {
-	begin := func() (*Controller, *cluster.Snapshot) {
-		snap := stores(4)
-		op, err := New(snap, shardOf("1* 2 3"), parse("1 2 4"), "test", "")
+	begin := func() (*Controller, *cluster.Survey) {
+		survey := stores(4)
+		op, err := New(survey, shardOf("1* 2 3"), parse("1 2 4"), "test", "")
 		if err != nil {
 			t.Fatal(err)
 		}
-		snap.Shards = []cluster.ShardInfo{*shardOf("1* 2 3")}
+		survey.Shards = []cluster.ShardInfo{*shardOf("1* 2 3")}
 		c := NewController()
-		if err := c.Take(op, snap.At); err != nil {
+		if err := c.Take(op, survey.At); err != nil {
 			t.Fatal(err)
 		}
-		return c, snap
+		return c, survey
 	}
-	for want, happen := range map[string]func(*cluster.Snapshot){
-		"timed out":               func(snap *cluster.Snapshot) { snap.At = snap.At.Add(time.Hour) },
-		"the shard was recovered": func(snap *cluster.Snapshot) { snap.Shards[0].Generation = 2 },
-		"store 4 is gone":         func(snap *cluster.Snapshot) { snap.Stores[3].State = metapb.StoreState_STORE_STATE_DOWN },
-		"repair comes first":      func(snap *cluster.Snapshot) { snap.Stores[1].State = metapb.StoreState_STORE_STATE_DOWN },
-		"store 4 is being drain":  func(snap *cluster.Snapshot) { snap.Stores[3].Draining = true },
-		"it is being recovered":   func(snap *cluster.Snapshot) { snap.Shards[0].Blocked = "it is being recovered" },
+	for want, happen := range map[string]func(*cluster.Survey){
+		"timed out":               func(survey *cluster.Survey) { survey.At = survey.At.Add(time.Hour) },
+		"the shard was recovered": func(survey *cluster.Survey) { survey.Shards[0].Generation = 2 },
+		"store 4 is gone":         func(survey *cluster.Survey) { survey.Stores[3].State = metapb.StoreState_STORE_STATE_DOWN },
+		"repair comes first":      func(survey *cluster.Survey) { survey.Stores[1].State = metapb.StoreState_STORE_STATE_DOWN },
+		"store 4 is being drain":  func(survey *cluster.Survey) { survey.Stores[3].Draining = true },
+		"it is being recovered":   func(survey *cluster.Survey) { survey.Shards[0].Blocked = "it is being recovered" },
 	} {
-		c, snap := begin()
-		happen(snap)
-		if _, ended := c.Advance(snap); len(ended) != 1 || !strings.Contains(ended[0].Message(), want) || len(c.Running()) > 0 || len(c.History()) != 1 {
+		c, survey := begin()
+		happen(survey)
+		if _, ended := c.Advance(survey); len(ended) != 1 || !strings.Contains(ended[0].Message(), want) || len(c.Running()) > 0 || len(c.History()) != 1 {
 			t.Fatalf("want it ended because %q, got %+v", want, ended)
 		}
 		label := "given up"
@@ -206,21 +206,21 @@ func TestAnOperationEndsWithAReason(t *testing.T) {
 			t.Errorf("%s: the metrics count it as %q, want %q", want, got, label)
 		}
 	}
-	c, snap := begin()
+	c, survey := begin()
 	for range 600 { // slow, but it gets on: no timeout
-		snap.At = snap.At.Add(time.Second)
+		survey.At = survey.At.Add(time.Second)
 		sh := shardOf("1* 2 3 (4)", 4)
 		sh.Bytes = 1 << 30
-		sh.Peers[3].ReceivedBytes = uint64(snap.At.Unix()-1_000_000) << 20
-		snap.Shards[0] = *sh
-		if _, ended := c.Advance(snap); len(ended) > 0 {
+		sh.Peers[3].ReceivedBytes = uint64(survey.At.Unix()-1_000_000) << 20
+		survey.Shards[0] = *sh
+		if _, ended := c.Advance(survey); len(ended) > 0 {
 			t.Fatalf("ended: %s", ended[0].Message())
 		}
 	}
-	if _, err := c.Cancel(1, "by a test", snap.At); err != nil || c.History()[0].Message() != "cancelled: by a test" {
+	if _, err := c.Cancel(1, "by a test", survey.At); err != nil || c.History()[0].Message() != "cancelled: by a test" {
 		t.Errorf("%v, %v", err, c.History())
 	}
-	if _, err := c.Cancel(1, "again", snap.At); err == nil {
+	if _, err := c.Cancel(1, "again", survey.At); err == nil {
 		t.Error("cancelled twice")
 	}
 }
@@ -228,17 +228,17 @@ func TestAnOperationEndsWithAReason(t *testing.T) {
 func TestAMoveGoesOnAfterAFaultHasOutdatedItsTransfer(t *testing.T) {
 	// Store 2 dies. It was the leader, or the target of the transfer.
 	for _, planned := range []string{"1 2* 3", "1* 2 3"} {
-		snap := stores(4)
-		op, err := New(snap, shardOf(planned), parse("2 3 4"), "test", "why not")
+		survey := stores(4)
+		op, err := New(survey, shardOf(planned), parse("2 3 4"), "test", "why not")
 		if err != nil {
 			t.Fatal(err)
 		}
 		c := NewController()
-		if err := c.Take(op, snap.At); err != nil {
+		if err := c.Take(op, survey.At); err != nil {
 			t.Fatal(err)
 		}
-		snap.Shards = []cluster.ShardInfo{*shardOf("1* 2 3 (4)", 2)}
-		acts, _ := c.Advance(snap)
+		survey.Shards = []cluster.ShardInfo{*shardOf("1* 2 3 (4)", 2)}
+		acts, _ := c.Advance(survey)
 		if len(acts) != 1 || ident.PeerID(acts[0].Instruction.GetTransfer().GetTo()).Store() != 3 {
 			t.Errorf("planned for %s: %v, want a transfer to store 3", planned, acts)
 		}

@@ -11,10 +11,10 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// PlanContext holds the input of one scheduling pass: a cluster snapshot, the rules, and a ledger of each store's
+// PlanContext holds the input of one scheduling pass: a survey, the rules, and a ledger of each store's
 // load. The pass adds the effects of its decisions to the ledger.
 type PlanContext struct {
-	*cluster.Snapshot
+	*cluster.Survey
 	Rules Rules
 	*Ledger
 	// AnyDiskLow says that a connected store is low on disk.
@@ -28,14 +28,14 @@ type PlanContext struct {
 	candidates []int
 }
 
-// NewPlanContext returns the context for one run of the schedulers. The load of each store comes from the snapshot
+// NewPlanContext returns the context for one run of the schedulers. The load of each store comes from the survey
 // alone. The caller must add the effects of running operations.
-func NewPlanContext(snap *cluster.Snapshot, r Rules) *PlanContext {
-	pc := &PlanContext{Snapshot: snap, Rules: r, Ledger: newLedger(snap), topology: newTopology(snap, r)}
-	pc.wanted = r.Wanted(pc.topology.places(func(at int) bool { return snap.Stores[at].MayHost() }, len(snap.Stores)))
-	pc.AnyDiskLow = slices.ContainsFunc(snap.Stores, func(s cluster.StoreInfo) bool { return s.DiskLow && s.Connected() })
-	for at := range snap.Stores {
-		pc.anyRoom = pc.anyRoom || (snap.Stores[at].Connected() && snap.Stores[at].MayHost() && pc.HasRoom(at, 0))
+func NewPlanContext(survey *cluster.Survey, r Rules) *PlanContext {
+	pc := &PlanContext{Survey: survey, Rules: r, Ledger: newLedger(survey), topology: newTopology(survey, r)}
+	pc.wanted = r.Wanted(pc.topology.places(func(at int) bool { return survey.Stores[at].MayHost() }, len(survey.Stores)))
+	pc.AnyDiskLow = slices.ContainsFunc(survey.Stores, func(s cluster.StoreInfo) bool { return s.DiskLow && s.Connected() })
+	for at := range survey.Stores {
+		pc.anyRoom = pc.anyRoom || (survey.Stores[at].Connected() && survey.Stores[at].MayHost() && pc.HasRoom(at, 0))
 	}
 	return pc
 }
@@ -125,7 +125,7 @@ func (pc *PlanContext) bestIsolated(q *Question) []int {
 // Proximity scores how many failure domains the store at the given index shares with the other given stores. It is
 // zero if they share none.
 func (pc *PlanContext) Proximity(at int, others []ident.StoreID) float64 {
-	return pc.topology.proximity(at, others, pc.Snapshot)
+	return pc.topology.proximity(at, others, pc.Survey)
 }
 
 // Labelled reports whether any store has a label that names a failure domain.
@@ -241,7 +241,7 @@ func (q *Question) limit(n int) int {
 // Clashes reports whether a replica on the store with the given index would violate Rules.Isolation. For example, if
 // that rule is "zone", the result is true if one of the other stores is in the same zone.
 func (pc *PlanContext) Clashes(at int, others []ident.StoreID) bool {
-	return pc.topology.clash(at, others, pc.Snapshot) != 0
+	return pc.topology.clash(at, others, pc.Survey) != 0
 }
 
 // HostVerdict says whether the store at the given index may take a new replica of the shard, and if not, why.

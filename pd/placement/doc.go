@@ -1,5 +1,5 @@
 // Package placement chooses stores for replicas and leaders. A PlanContext combines the Rules, a
-// snapshot of the cluster, and a ledger of each store's load that includes running operations.
+// survey of the cluster, and a ledger of each store's load that includes running operations.
 // Filters reject stores with a readable reason, and the best remaining store is chosen.
 // Package pd/schedule decides when to ask.
 //

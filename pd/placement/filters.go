@@ -228,10 +228,10 @@ var incomingFilter = filter{
 var isolationFilter = filter{
 	"isolation",
 	func(pc *PlanContext, q *Question, at int) bool {
-		return pc.topology.clash(at, q.Staying, pc.Snapshot) != 0
+		return pc.topology.clash(at, q.Staying, pc.Survey) != 0
 	},
 	func(pc *PlanContext, q *Question, at int) string {
-		other := pc.topology.clash(at, q.Staying, pc.Snapshot)
+		other := pc.topology.clash(at, q.Staying, pc.Survey)
 		value := pc.Stores[at].Labels[pc.Rules.Isolation]
 		if value == "" {
 			return fmt.Sprintf("neither it nor store %v, which has a replica, has a label %s, and none may be shared", other, pc.Rules.Isolation)

@@ -25,8 +25,8 @@ type topology struct {
 	steps []float64
 }
 
-func newTopology(snap *cluster.Snapshot, r Rules) topology {
-	t := topology{depth: len(r.Labels), level: -1, codes: make([]int32, len(snap.Stores)*len(r.Labels)), steps: make([]float64, 1+len(r.Labels))}
+func newTopology(survey *cluster.Survey, r Rules) topology {
+	t := topology{depth: len(r.Labels), level: -1, codes: make([]int32, len(survey.Stores)*len(r.Labels)), steps: make([]float64, 1+len(r.Labels))}
 	for i := range r.Labels {
 		t.steps[i+1] = math.Pow(100, float64(i))
 	}
@@ -35,8 +35,8 @@ func newTopology(snap *cluster.Snapshot, r Rules) topology {
 			t.level = i
 		}
 		known := map[string]int32{"": 0}
-		for at := range snap.Stores {
-			value := snap.Stores[at].Labels[name]
+		for at := range survey.Stores {
+			value := survey.Stores[at].Labels[name]
 			code, ok := known[value]
 			if !ok {
 				code = int32(len(known))
@@ -47,7 +47,7 @@ func newTopology(snap *cluster.Snapshot, r Rules) topology {
 		}
 	}
 	t.widest = t.depth
-	for at := range snap.Stores {
+	for at := range survey.Stores {
 		t.widest = min(t.widest, t.apart(0, at))
 	}
 	return t
@@ -83,13 +83,13 @@ func (t *topology) nearness(a, b int) float64 {
 
 // proximity scores how close the store at the given index is to the other given stores. The more failure domains it
 // shares with them, the higher the score.
-func (t *topology) proximity(at int, others []ident.StoreID, snap *cluster.Snapshot) float64 {
+func (t *topology) proximity(at int, others []ident.StoreID, survey *cluster.Survey) float64 {
 	if !t.labelled {
 		return 0
 	}
 	sum := 0.0
 	for _, id := range others {
-		if other := snap.Place(id); other >= 0 && other != at {
+		if other := survey.Place(id); other >= 0 && other != at {
 			sum += t.nearness(at, other)
 		}
 	}
@@ -98,12 +98,12 @@ func (t *topology) proximity(at int, others []ident.StoreID, snap *cluster.Snaps
 
 // clash checks one store, given by index, against the setting placement.isolation. If the setting is "zone", for
 // example, clash searches "others" for a store in the same zone. It returns the first such store, or zero.
-func (t *topology) clash(at int, others []ident.StoreID, snap *cluster.Snapshot) ident.StoreID {
+func (t *topology) clash(at int, others []ident.StoreID, survey *cluster.Survey) ident.StoreID {
 	if t.level < 0 {
 		return 0
 	}
 	for _, id := range others {
-		if other := snap.Place(id); other >= 0 && other != at && t.apart(at, other) > t.level {
+		if other := survey.Place(id); other >= 0 && other != at && t.apart(at, other) > t.level {
 			return id
 		}
 	}

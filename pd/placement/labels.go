@@ -29,11 +29,11 @@ func (r Rules) Unread(label string) string {
 //   - A store lacks the label that placement.isolation requires.
 //
 // Unrelated labels, such as owner=team-a, are not reported.
-func LabelIssues(snap *cluster.Snapshot, r Rules) []health.Issue {
+func LabelIssues(survey *cluster.Survey, r Rules) []health.Issue {
 	used := map[string]bool{}
 	misspelt, without := map[string][]ident.StoreID{}, map[string][]ident.StoreID{}
-	for i := range snap.Stores {
-		s := &snap.Stores[i]
+	for i := range survey.Stores {
+		s := &survey.Stores[i]
 		if s.State == metapb.StoreState_STORE_STATE_REMOVED || s.Draining {
 			continue
 		}

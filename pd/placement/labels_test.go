@@ -11,16 +11,16 @@ import (
 )
 
 // storesLabelled has one store for each text, with the labels that the text names.
-func storesLabelled(names ...string) *cluster.Snapshot {
-	var snap cluster.Snapshot
+func storesLabelled(names ...string) *cluster.Survey {
+	var survey cluster.Survey
 	for i, text := range names {
 		s := cluster.StoreInfo{ID: ident.StoreID(i + 1), State: metapb.StoreState_STORE_STATE_UP, Weight: 1, Labels: map[string]string{}}
 		for name := range strings.FieldsSeq(text) {
 			s.Labels[name] = "x"
 		}
-		snap.Stores = append(snap.Stores, s)
+		survey.Stores = append(survey.Stores, s)
 	}
-	return cluster.NewSnapshot(snap)
+	return cluster.NewSurvey(survey)
 }
 
 func TestAnUnusedLabelIsReportedOnlyIfItLooksLikeAMistake(t *testing.T) {

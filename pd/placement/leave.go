@@ -13,24 +13,24 @@ import (
 
 // CanDrain returns an error if the other stores are too few or too small in total to take over the replicas of the given
 // store. Other obstacles concern single shards, and may pass. pd/schedule finds those, and the drain moves the rest.
-func CanDrain(snap *cluster.Snapshot, r Rules, id ident.StoreID) error {
-	without := *snap
-	without.Stores = slices.Clone(snap.Stores)
-	at := snap.Place(id)
+func CanDrain(survey *cluster.Survey, r Rules, id ident.StoreID) error {
+	without := *survey
+	without.Stores = slices.Clone(survey.Stores)
+	at := survey.Place(id)
 	if at < 0 {
 		return fmt.Errorf("there is no store %v", id)
 	}
 	without.Stores[at].Draining = true
 	pc := NewPlanContext(&without, r)
 	most := 0
-	for i := range snap.Shards {
-		if sh := &snap.Shards[i]; sh.Peer(id) != nil {
+	for i := range survey.Shards {
+		if sh := &survey.Shards[i]; sh.Peer(id) != nil {
 			voters, _ := sh.Voters()
 			most = max(most, min(voters, r.Replicas))
 		}
 	}
 	if pc.Wanted() < most {
-		places := pc.topology.places(func(at int) bool { return without.Stores[at].MayHost() }, len(snap.Stores))
+		places := pc.topology.places(func(at int) bool { return without.Stores[at].MayHost() }, len(survey.Stores))
 		left := plural.Of(places, "store")
 		if r.Isolation != "" {
 			left = plural.Of(places, "value") + " of the label " + r.Isolation

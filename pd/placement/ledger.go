@@ -32,7 +32,7 @@ type Account struct {
 	Shunned bool
 }
 
-// Ledger holds the expected load of each store, in the order of Snapshot.Stores.
+// Ledger holds the expected load of each store, in the order of Survey.Stores.
 type Ledger struct {
 	Accounts []Account
 	// Operations counts the operations that are running or planned.
@@ -52,33 +52,33 @@ type Ledger struct {
 // to use for balancing.
 const emptyBytes = 8 << 20
 
-func newLedger(snap *cluster.Snapshot) *Ledger {
-	l := &Ledger{Accounts: make([]Account, len(snap.Stores)), weights: snap.WeightScale.Weigh(snap.Stores), afterNarrow: map[uint64]bool{}}
-	for i := range snap.Shards {
-		if r := snap.Shards[i].Split.Range; cluster.TooNarrow(r) {
+func newLedger(survey *cluster.Survey) *Ledger {
+	l := &Ledger{Accounts: make([]Account, len(survey.Stores)), weights: survey.WeightScale.Weigh(survey.Stores), afterNarrow: map[uint64]bool{}}
+	for i := range survey.Shards {
+		if r := survey.Shards[i].Split.Range; cluster.TooNarrow(r) {
 			l.afterNarrow[uint64(r.Last)+1] = true
 		}
 	}
 	total, replicas := 0.0, 0
-	for i := range snap.Shards {
-		sh := &snap.Shards[i]
+	for i := range survey.Shards {
+		sh := &survey.Shards[i]
 		var buffer [8]ident.StoreID
 		stores := storesOf(sh, buffer[:0])
 		total += float64(sh.Bytes) * float64(len(stores))
 		replicas += len(stores)
 		for _, id := range stores {
-			l.PutReplica(snap, id, sh, 1)
+			l.PutReplica(survey, id, sh, 1)
 		}
 		leader := sh.Leader.Store()
 		if len(sh.Peers) == 0 && len(stores) > 0 {
 			leader = stores[0] // the first member of a new shard campaigns first
 		}
-		if at := snap.Place(leader); leader != 0 && at >= 0 {
+		if at := survey.Place(leader); leader != 0 && at >= 0 {
 			l.Accounts[at].Leaders++
 			l.Accounts[at].Heat += sh.Heat()
 		}
 		if sh.Split.Running {
-			l.PutSplit(snap, sh)
+			l.PutSplit(survey, sh)
 		}
 	}
 	l.unit = max(emptyBytes, total/float64(max(1, replicas)))
@@ -124,8 +124,8 @@ func (l *Ledger) burden(at int) float64 {
 }
 
 // PutReplica adds a replica to a store's load if n is 1, and subtracts it if n is -1.
-func (l *Ledger) PutReplica(snap *cluster.Snapshot, on ident.StoreID, sh *cluster.ShardInfo, n int) {
-	if at := snap.Place(on); at >= 0 {
+func (l *Ledger) PutReplica(survey *cluster.Survey, on ident.StoreID, sh *cluster.ShardInfo, n int) {
+	if at := survey.Place(on); at >= 0 {
 		l.Accounts[at].Replicas += n
 		l.Accounts[at].Bytes += float64(n) * float64(sh.Bytes)
 		if n < 0 {
@@ -146,8 +146,8 @@ func (l *Ledger) FromIsolation(sh *cluster.ShardInfo) bool {
 
 // PutLeader adds a leader to a store's load if n is 1, and subtracts it if n is -1. Either way it counts one leader
 // transfer.
-func (l *Ledger) PutLeader(snap *cluster.Snapshot, on ident.StoreID, sh *cluster.ShardInfo, n int) {
-	if at := snap.Place(on); at >= 0 {
+func (l *Ledger) PutLeader(survey *cluster.Survey, on ident.StoreID, sh *cluster.ShardInfo, n int) {
+	if at := survey.Place(on); at >= 0 {
 		l.Accounts[at].Leaders += n
 		l.Accounts[at].Heat += float64(n) * sh.Heat()
 		l.Accounts[at].Transfers++
@@ -156,15 +156,15 @@ func (l *Ledger) PutLeader(snap *cluster.Snapshot, on ident.StoreID, sh *cluster
 
 // PutState records that one store will send a shard's state to another, as a snapshot. The snapshot counts towards
 // the expected load of both stores.
-func (l *Ledger) PutState(snap *cluster.Snapshot, from, to ident.StoreID, sh *cluster.ShardInfo) {
-	if at := snap.Place(from); at >= 0 {
+func (l *Ledger) PutState(survey *cluster.Survey, from, to ident.StoreID, sh *cluster.ShardInfo) {
+	if at := survey.Place(from); at >= 0 {
 		l.Accounts[at].Outgoing++
 		l.Accounts[at].Unsent++
 		if p := sh.Peer(to); p != nil && p.TotalBytes > 0 {
 			l.Accounts[at].Unsent -= min(1, float64(p.ReceivedBytes)/float64(p.TotalBytes))
 		}
 	}
-	if at := snap.Place(to); at >= 0 {
+	if at := survey.Place(to); at >= 0 {
 		l.Accounts[at].Incoming++
 		l.Accounts[at].IncomingBytes += float64(sh.Bytes)
 	}

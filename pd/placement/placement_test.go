@@ -11,20 +11,20 @@ import (
 )
 
 // five stores in three zones; shard 1 of 10 GiB stands on the first.
-func fiveStores() cluster.Snapshot {
-	snap := cluster.Snapshot{Settled: true}
+func fiveStores() cluster.Survey {
+	survey := cluster.Survey{Settled: true}
 	for i, zone := range []string{"a", "a", "b", "b", "c"} {
-		snap.Stores = append(snap.Stores, cluster.StoreInfo{
+		survey.Stores = append(survey.Stores, cluster.StoreInfo{
 			ID: ident.StoreID(i + 1), State: metapb.StoreState_STORE_STATE_UP, Weight: 1,
 			Labels: map[string]string{"zone": zone}, CapacityBytes: 100 << 30, AvailableBytes: 50 << 30,
 		})
 	}
 	name := ident.NewPeerID(1, 1, 1)
-	snap.Shards = []cluster.ShardInfo{{
+	survey.Shards = []cluster.ShardInfo{{
 		ID: 1, Generation: 1, Leader: name, Bytes: 10 << 30, Hosts: []ident.StoreID{1},
 		Peers: []cluster.PeerInfo{{ID: name, Role: metapb.PeerRole_PEER_ROLE_VOTER, Live: true, CaughtUp: true}},
 	}}
-	return snap
+	return survey
 }
 
 func TestEachFilterRejectsWithAReason(t *testing.T) {
@@ -54,8 +54,8 @@ func TestEachFilterRejectsWithAReason(t *testing.T) {
 		{"isolation", "it shares zone=a with store 1", func(pc *PlanContext, _ *cluster.StoreInfo) { pc.topology.level, pc.Rules.Isolation = 0, "zone" }},
 		{"", "", func(*PlanContext, *cluster.StoreInfo) {}},
 	} {
-		snap := fiveStores()
-		pc := NewPlanContext(cluster.NewSnapshot(snap), Rules{}.WithDefaults())
+		survey := fiveStores()
+		pc := NewPlanContext(cluster.NewSurvey(survey), Rules{}.WithDefaults())
 		c.spoil(pc, &pc.Stores[1])
 		q := &Question{Shard: &pc.Shards[0], Staying: []ident.StoreID{1}}
 		v := pc.HostVerdict(q, 1)
@@ -69,7 +69,7 @@ func TestEachFilterRejectsWithAReason(t *testing.T) {
 }
 
 func TestUrgentPlacementsMayUseTheWholeLimit(t *testing.T) {
-	pc := NewPlanContext(cluster.NewSnapshot(fiveStores()), Rules{}.WithDefaults())
+	pc := NewPlanContext(cluster.NewSurvey(fiveStores()), Rules{}.WithDefaults())
 	pc.Accounts[1].Incoming = 3
 	for _, urgent := range []bool{true, false} {
 		if got := pc.Admits(&Question{Shard: &pc.Shards[0], Urgent: urgent}, 1); got != urgent {
@@ -79,7 +79,7 @@ func TestUrgentPlacementsMayUseTheWholeLimit(t *testing.T) {
 }
 
 func TestTheBestHostIsMostIsolatedAndLeastLoaded(t *testing.T) {
-	pc := NewPlanContext(cluster.NewSnapshot(fiveStores()), Rules{}.WithDefaults())
+	pc := NewPlanContext(cluster.NewSurvey(fiveStores()), Rules{}.WithDefaults())
 	q := &Question{Shard: &pc.Shards[0], Staying: []ident.StoreID{1}}
 	pc.Accounts[2].Replicas, pc.Accounts[4].Replicas = 2, 1
 	if on, _ := pc.Host(q); on != 4 {
@@ -107,9 +107,9 @@ func TestTheReplicaTargetIsOddUnlessConfigured(t *testing.T) {
 			t.Errorf("%d replicas on %d stores: %d, not %d", c.replicas, c.stores, got, c.want)
 		}
 	}
-	snap := cluster.NewSnapshot(fiveStores())
+	survey := cluster.NewSurvey(fiveStores())
 	for level, want := range map[string]int{"": 5, "zone": 3} {
-		if got := NewPlanContext(snap, Rules{Replicas: 5, Isolation: level}.WithDefaults()).Wanted(); got != want {
+		if got := NewPlanContext(survey, Rules{Replicas: 5, Isolation: level}.WithDefaults()).Wanted(); got != want {
 			t.Errorf("level %q: %d voters, not %d", level, got, want)
 		}
 	}

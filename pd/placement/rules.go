@@ -119,9 +119,9 @@ func (r Rules) WithDefaults() Rules {
 //
 // By default, automatic splits are on only if all stores and routers support multi-shard transactions. Without these,
 // an atomic write would fail once a split had separated its keys (S28).
-func (r Rules) For(snap *cluster.Snapshot) Rules {
+func (r Rules) For(survey *cluster.Survey) Rules {
 	if !r.SplitAutoSet {
-		r.SplitAuto = snap.SplitHazard == ""
+		r.SplitAuto = survey.SplitHazard == ""
 	}
 	return r
 }

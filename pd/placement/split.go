@@ -170,9 +170,9 @@ var copyFilter = filter{
 
 // PutSplit adds a split to the load of each of the shard's stores. Each store needs space for a second copy of the
 // shard's data, for the children.
-func (l *Ledger) PutSplit(snap *cluster.Snapshot, sh *cluster.ShardInfo) {
+func (l *Ledger) PutSplit(survey *cluster.Survey, sh *cluster.ShardInfo) {
 	for i := range sh.Peers {
-		if at := snap.Place(sh.Peers[i].Store()); at >= 0 {
+		if at := survey.Place(sh.Peers[i].Store()); at >= 0 {
 			l.Accounts[at].Splits++
 			l.Accounts[at].IncomingBytes += float64(sh.Bytes)
 		}

@@ -20,21 +20,21 @@ type child struct {
 
 // observeChildren notes the new shards. The shards that the driver found at its start never count as new, so neither an
 // upgrade nor a failover moves anything.
-func (h *History) observeChildren(snap *cluster.Snapshot) {
-	if h.lastOldShard == 0 && len(snap.Shards) > 0 {
-		h.lastOldShard = snap.Shards[len(snap.Shards)-1].ID
+func (h *History) observeChildren(survey *cluster.Survey) {
+	if h.lastOldShard == 0 && len(survey.Shards) > 0 {
+		h.lastOldShard = survey.Shards[len(survey.Shards)-1].ID
 	}
 	children := make(map[ident.ShardID]child, len(h.children))
-	for i := range snap.Shards {
-		sh := &snap.Shards[i]
+	for i := range survey.Shards {
+		sh := &survey.Shards[i]
 		if sh.ID <= h.lastOldShard {
 			continue
 		}
 		c, known := h.children[sh.ID]
 		if !known {
-			c = child{snap.At, sh.Hosts}
+			c = child{survey.At, sh.Hosts}
 		}
-		if !slices.Equal(c.stores, sh.Hosts) || snap.At.Sub(c.born) > scatterUntil {
+		if !slices.Equal(c.stores, sh.Hosts) || survey.At.Sub(c.born) > scatterUntil {
 			c.stores = nil
 		}
 		children[sh.ID] = c

@@ -56,12 +56,12 @@ func BenchmarkPass(b *testing.B) {
 		}},
 	} {
 		m := c.make()
-		snap := m.paintFast()
+		survey := m.paintFast()
 		b.Run(c.name, func(b *testing.B) {
 			b.ReportAllocs()
 			planned := 0
 			for b.Loop() {
-				planned = len(Pass(m.input(snap)))
+				planned = len(Pass(m.input(survey)))
 			}
 			b.ReportMetric(float64(planned), "operations")
 		})
@@ -74,9 +74,9 @@ func BenchmarkIssues(b *testing.B) {
 	m := big(3)
 	m.rules.Isolation = "zone"
 	m.lose(func(i int) bool { return i%3 == 1 })
-	snap := m.paintFast()
+	survey := m.paintFast()
 	for b.Loop() {
-		if len(Issues(m.input(snap))) != 1 {
+		if len(Issues(m.input(survey))) != 1 {
 			b.Fatal("nothing is said of it")
 		}
 	}
@@ -96,14 +96,14 @@ func (m *model) lose(which func(i int) bool) {
 }
 
 // paintFast leaves out what each store's disk has: it is quadratic.
-func (m *model) paintFast() *cluster.Snapshot {
+func (m *model) paintFast() *cluster.Survey {
 	shards := m.shards
 	m.shards = nil
-	snap := m.paint()
+	survey := m.paint()
 	m.shards = shards
-	full := *snap
+	full := *survey
 	for _, sh := range shards {
 		full.Shards = append(full.Shards, m.paintShard(sh))
 	}
-	return cluster.NewSnapshot(full)
+	return cluster.NewSurvey(full)
 }

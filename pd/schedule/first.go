@@ -30,8 +30,8 @@ func FirstLayout(stores []cluster.StoreInfo, rules placement.Rules, shards, repl
 	// Only a store's own limit may keep a shard from getting its replicas.
 	rules.Replicas, rules.Isolation, rules.DiskStop = replicas, "", 1
 	rules.StoreReplicas = max(rules.StoreReplicas, shards*replicas/len(stores)+replicas)
-	snap := cluster.NewSnapshot(cluster.Snapshot{Settled: true, Stores: asNew(stores)})
-	pc := placement.NewPlanContext(snap, rules)
+	survey := cluster.NewSurvey(cluster.Survey{Settled: true, Stores: asNew(stores)})
+	pc := placement.NewPlanContext(survey, rules)
 	sets := shards
 	if pairs := replicas * (replicas - 1); pairs > 0 && len(stores) > 2*placement.TargetPartners {
 		sets = (len(stores)*placement.TargetPartners + pairs - 1) / pairs
@@ -55,12 +55,12 @@ func FirstLayout(stores []cluster.StoreInfo, rules placement.Rules, shards, repl
 			return nil
 		}
 	}
-	snap.Shards = all
-	in := Input{Snapshot: snap, Rules: withoutLimits(rules), Controller: operation.NewController()}
+	survey.Shards = all
+	in := Input{Survey: survey, Rules: withoutLimits(rules), Controller: operation.NewController()}
 	_, end, _ := forecast(in, maxForecast)
 	layout := make([][]ident.StoreID, shards)
 	for i := range layout {
-		sh := &end.Snapshot.Shards[i]
+		sh := &end.Survey.Shards[i]
 		first := slices.Index(sh.Hosts, sh.Leader.Store())
 		layout[i] = slices.Concat(sh.Hosts[first:], sh.Hosts[:first])
 	}
@@ -116,7 +116,7 @@ func placeNew(pc *placement.PlanContext, sh *cluster.ShardInfo, set []ident.Stor
 	sh.Hosts = q.Staying
 	leader := pc.Place(sh.Hosts[0])
 	for _, id := range sh.Hosts {
-		pc.PutReplica(pc.Snapshot, id, sh, 1)
+		pc.PutReplica(pc.Survey, id, sh, 1)
 		sh.Peers = append(sh.Peers, cluster.PeerInfo{ID: ident.NewPeerID(id, 1, 1), Role: metapb.PeerRole_PEER_ROLE_VOTER, Live: true, CaughtUp: true})
 		if at := pc.Place(id); pc.LeaderShare(at, 1) < pc.LeaderShare(leader, 1) {
 			leader = at

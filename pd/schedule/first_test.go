@@ -111,13 +111,13 @@ func TestTheFirstLayoutKeepsToAStoresLimitBeforeItsZone(t *testing.T) {
 
 func TestShardsThatAreStillBeingCreatedCountForTheBalance(t *testing.T) {
 	m := newModel(12, 48)
-	snap := m.paint()
-	for i := range snap.Shards {
-		if sh := &snap.Shards[i]; slices.Contains(sh.Hosts, ident.StoreID(1)) {
+	survey := m.paint()
+	for i := range survey.Shards {
+		if sh := &survey.Shards[i]; slices.Contains(sh.Hosts, ident.StoreID(1)) {
 			sh.Peers, sh.Leader, sh.Blocked = nil, 0, "it has not been formed yet"
 		}
 	}
-	if ops := Pass(m.input(snap)); len(ops) > 0 {
+	if ops := Pass(m.input(survey)); len(ops) > 0 {
 		t.Errorf("%s plans a move, because %s", ops[0].By, ops[0].Why)
 	}
 }

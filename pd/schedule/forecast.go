@@ -36,32 +36,32 @@ func forecast(in Input, passes int) (ops []*operation.Operation, end Input, cut 
 
 // finish returns a copy of the input in which the operations have finished, and none runs.
 func finish(in Input, ops []*operation.Operation) Input {
-	snap := *in.Snapshot
-	snap.Stores, snap.Shards = slices.Clone(snap.Stores), slices.Clone(snap.Shards)
+	survey := *in.Survey
+	survey.Stores, survey.Shards = slices.Clone(survey.Stores), slices.Clone(survey.Shards)
 	for _, op := range ops {
-		if snap.Shard(op.Shard) != nil {
-			carryOut(&snap, op)
+		if survey.Shard(op.Shard) != nil {
+			carryOut(&survey, op)
 		}
 	}
-	in.Snapshot, in.Controller = &snap, operation.NewController()
+	in.Survey, in.Controller = &survey, operation.NewController()
 	return in
 }
 
-// Accounts returns the load of each store, in the order of Snapshot.Stores.
+// Accounts returns the load of each store, in the order of Survey.Stores.
 func Accounts(in Input) []placement.Account {
-	return placement.NewPlanContext(in.Snapshot, in.Rules).Accounts
+	return placement.NewPlanContext(in.Survey, in.Rules).Accounts
 }
 
-// carryOut simulates an operation: it changes the given snapshot of the cluster as if the operation had finished.
-func carryOut(snap *cluster.Snapshot, op *operation.Operation) {
-	sh := snap.Shard(op.Shard)
+// carryOut simulates an operation: it changes the given survey of the cluster as if the operation had finished.
+func carryOut(survey *cluster.Survey, op *operation.Operation) {
+	sh := survey.Shard(op.Shard)
 	var peers []cluster.PeerInfo
 	var hosts []ident.StoreID
 	for _, id := range op.To.Voters {
 		peer := cluster.PeerInfo{ID: ident.NewPeerID(id, 1, 1), Live: true, CaughtUp: true}
 		if old := sh.Peer(id); old != nil {
 			peer = *old
-		} else if store := snap.Store(id); store != nil {
+		} else if store := survey.Store(id); store != nil {
 			store.AvailableBytes -= min(store.AvailableBytes, sh.Bytes)
 		}
 		peer.Role = metapb.PeerRole_PEER_ROLE_VOTER
@@ -69,7 +69,7 @@ func carryOut(snap *cluster.Snapshot, op *operation.Operation) {
 		hosts = append(hosts, id)
 	}
 	for i := range sh.Peers {
-		if store := snap.Store(sh.Peers[i].Store()); store != nil && !op.To.Has(store.ID) {
+		if store := survey.Store(sh.Peers[i].Store()); store != nil && !op.To.Has(store.ID) {
 			store.AvailableBytes += sh.Bytes
 			store.DiskLow = store.DiskLow && store.AvailableBytes < store.TightBytes
 		}

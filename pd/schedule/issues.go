@@ -14,7 +14,7 @@ import (
 
 // Issues returns the placement issues that require action, and notices about splits.
 func Issues(in Input) []health.Issue {
-	if !in.Snapshot.Settled {
+	if !in.Survey.Settled {
 		return nil
 	}
 	ps := open(in)

@@ -24,13 +24,13 @@ func TestARebuildThatAdvancesAsksForNoStore(t *testing.T) {
 		successor := m.join(nil)
 		m.kill(3)
 		m.now = m.now.Add(24 * time.Hour)
-		snap := m.paint()
-		store := snap.Store(successor.ID)
+		survey := m.paint()
+		store := survey.Store(successor.ID)
 		store.Draining, store.Conditions = c.draining, c.conditions
-		if sh := &snap.Shards[0]; c.learns {
+		if sh := &survey.Shards[0]; c.learns {
 			sh.Peers = append(sh.Peers, cluster.PeerInfo{ID: successor.name(), Role: metapb.PeerRole_PEER_ROLE_LEARNER})
 		}
-		if got := Issues(m.input(snap)); len(got) != c.issues {
+		if got := Issues(m.input(survey)); len(got) != c.issues {
 			t.Errorf("%s: want %d issues, got %v", name, c.issues, got)
 		}
 	}

@@ -33,13 +33,13 @@ func explainLocality(ps *pass, sh *cluster.ShardInfo) {
 func (p localityPlanner) explainOrigin(sh *cluster.ShardInfo) {
 	traffic := p.locality.trafficOf(sh.ID)
 	nearest := p.Store(sh.Leader.Store())
-	best, equal := traffic.originAround(p.Snapshot, nearest.ID), true
+	best, equal := traffic.originAround(p.Survey, nearest.ID), true
 	for at := range p.Stores {
 		s := &p.Stores[at]
 		if !s.Connected() {
 			continue
 		}
-		o := traffic.originAround(p.Snapshot, s.ID)
+		o := traffic.originAround(p.Survey, s.ID)
 		equal = equal && o.nearness == best.nearness
 		if o.nearness > best.nearness || (o.nearness == best.nearness && sh.Peer(nearest.ID) == nil && sh.Peer(s.ID) != nil) {
 			nearest, best = s, o

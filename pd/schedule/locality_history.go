@@ -35,7 +35,7 @@ type Locality struct {
 	shards  map[ident.ShardID]affinity
 }
 
-// locatedRouter records how near one router is to each store. The slice is in the order of Snapshot.Stores.
+// locatedRouter records how near one router is to each store. The slice is in the order of Survey.Stores.
 type locatedRouter struct {
 	cluster.RouterInfo
 	nearness []placement.Nearness
@@ -73,25 +73,25 @@ type origin struct {
 	unreachable bool
 }
 
-// Observe returns a new Locality that takes the given cluster snapshot into account. It should be called about once a
+// Observe returns a new Locality that takes the given survey into account. It should be called about once a
 // second.
-func (l Locality) Observe(snap *cluster.Snapshot, rules placement.Rules) Locality {
+func (l Locality) Observe(survey *cluster.Survey, rules placement.Rules) Locality {
 	next := Locality{labels: rules.Labels, shards: make(map[ident.ShardID]affinity, len(l.shards))}
-	for _, r := range snap.Origins.Routers {
+	for _, r := range survey.Origins.Routers {
 		if len(r.Traffic.Rates) > 0 {
-			next.routers = append(next.routers, locatedRouter{r, placement.Locate(r.Traffic, snap.Stores, rules.Labels)})
+			next.routers = append(next.routers, locatedRouter{r, placement.Locate(r.Traffic, survey.Stores, rules.Labels)})
 		}
 	}
-	for i := range snap.Shards {
-		sh := &snap.Shards[i]
+	for i := range survey.Shards {
+		sh := &survey.Shards[i]
 		a, known := l.shards[sh.ID]
 		traffic := next.trafficOf(sh.ID)
 		switch {
 		case !known && traffic.rate < localityFloor:
-		case sh.Leader == 0 || !snap.Settled:
+		case sh.Leader == 0 || !survey.Settled:
 			next.shards[sh.ID] = a
 		default:
-			next.shards[sh.ID] = a.ledBy(sh.Leader.Store(), snap.At).observe(snap, sh, traffic)
+			next.shards[sh.ID] = a.ledBy(sh.Leader.Store(), survey.At).observe(survey, sh, traffic)
 		}
 	}
 	return next
@@ -115,21 +115,21 @@ func (a affinity) ledBy(leader ident.StoreID, now time.Time) affinity {
 	return a
 }
 
-func (a affinity) observe(snap *cluster.Snapshot, sh *cluster.ShardInfo, traffic shardTraffic) affinity {
-	leader := traffic.originAround(snap, a.leader)
+func (a affinity) observe(survey *cluster.Survey, sh *cluster.ShardInfo, traffic shardTraffic) affinity {
+	leader := traffic.originAround(survey, a.leader)
 	voters := make([]voterAffinity, 0, len(sh.Peers))
 	for i := range sh.Peers {
-		store := snap.Store(sh.Peers[i].Store())
+		store := survey.Store(sh.Peers[i].Store())
 		if store == nil || !store.Connected() || !sh.Peers[i].Votes() {
 			continue
 		}
 		before := a.voter(store.ID)
-		v := voterAffinity{store: store.ID, origin: traffic.originAround(snap, store.ID), fartherAt: before.fartherAt}
+		v := voterAffinity{store: store.ID, origin: traffic.originAround(survey, store.ID), fartherAt: before.fartherAt}
 		switch {
 		case v.nearness > leader.nearness:
-			v.nearerSince = cmp.Or(before.nearerSince, snap.At)
+			v.nearerSince = cmp.Or(before.nearerSince, survey.At)
 		case v.nearness < leader.nearness:
-			v.fartherAt = snap.At
+			v.fartherAt = survey.At
 		}
 		voters = append(voters, v)
 	}
@@ -207,8 +207,8 @@ func (l Locality) trafficOf(shard ident.ShardID) (t shardTraffic) {
 // originAround works out how near a store is to the source of most of the shard's requests. It looks at ever wider
 // areas: the store's process, its machine, and then failure domains such as its rack and zone. It returns the first
 // area whose routers send a clear majority of the requests.
-func (t shardTraffic) originAround(snap *cluster.Snapshot, store ident.StoreID) (o origin) {
-	at := snap.Place(store)
+func (t shardTraffic) originAround(survey *cluster.Survey, store ident.StoreID) (o origin) {
+	at := survey.Place(store)
 	if at < 0 || t.rate < localityFloor {
 		return o
 	}

@@ -161,34 +161,34 @@ func (m *model) tick() {
 	for _, sh := range m.shards {
 		m.live(sh)
 	}
-	snap := m.paint()
-	m.locality = m.locality.Observe(snap, m.rules)
-	acts, _ := m.controller.Advance(snap)
+	survey := m.paint()
+	m.locality = m.locality.Observe(survey, m.rules)
+	acts, _ := m.controller.Advance(survey)
 	for _, act := range acts {
-		m.check(snap, act)
+		m.check(survey, act)
 		m.obey(act)
 	}
-	for _, op := range Pass(m.input(snap)) {
+	for _, op := range Pass(m.input(survey)) {
 		if err := m.controller.Take(op, m.now); err != nil {
 			m.wrong = err.Error()
 		}
 		m.planned[op.By]++
 		m.replicasAt[op] = m.rules.Replicas
 	}
-	m.split(snap)
+	m.split(survey)
 	m.tidy()
 }
 
-func (m *model) input(snap *cluster.Snapshot) Input {
+func (m *model) input(survey *cluster.Survey) Input {
 	return Input{
-		Snapshot: snap, Rules: m.rules, Controller: m.controller, Locality: m.locality,
+		Survey: survey, Rules: m.rules, Controller: m.controller, Locality: m.locality,
 		Paused:  func(name string) bool { return slices.Contains(m.paused, name) },
 		History: &m.history, MaySplit: func(ident.ShardID) error { return m.refusal },
 	}
 }
 
-func (m *model) paint() *cluster.Snapshot {
-	snap := cluster.Snapshot{At: m.now, Settled: true, Origins: m.origins}
+func (m *model) paint() *cluster.Survey {
+	survey := cluster.Survey{At: m.now, Settled: true, Origins: m.origins}
 	held := make([]uint64, len(m.stores))
 	for _, sh := range m.shards {
 		for i := range sh.Peers {
@@ -207,12 +207,12 @@ func (m *model) paint() *cluster.Snapshot {
 		default:
 			info.State = metapb.StoreState_STORE_STATE_UP
 		}
-		snap.Stores = append(snap.Stores, info)
+		survey.Stores = append(survey.Stores, info)
 	}
 	for _, sh := range m.shards {
-		snap.Shards = append(snap.Shards, m.paintShard(sh))
+		survey.Shards = append(survey.Shards, m.paintShard(sh))
 	}
-	return cluster.NewSnapshot(snap)
+	return cluster.NewSurvey(survey)
 }
 
 func (m *model) paintShard(sh *mShard) cluster.ShardInfo {
@@ -362,16 +362,16 @@ func (m *model) tidy() {
 	}
 }
 
-// check judges an instruction by the cluster snapshot alone, and not by the code that made it:
+// check judges an instruction by the survey alone, and not by the code that made it:
 // both halves of the configuration that it leads to must keep a majority that
 // was seen alive, a learner must come before a voter, and a joint configuration
 // must not be touched.
-func (m *model) check(snap *cluster.Snapshot, act *operation.Act) {
+func (m *model) check(survey *cluster.Survey, act *operation.Act) {
 	change := act.Instruction.GetChange()
 	if change == nil {
 		return
 	}
-	sh := snap.Shard(act.Shard)
+	sh := survey.Shard(act.Shard)
 	alive, voters := map[uint64]bool{}, map[uint64]bool{}
 	for i := range sh.Peers {
 		alive[uint64(sh.Peers[i].ID)] = sh.Peers[i].Live

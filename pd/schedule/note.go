@@ -22,7 +22,7 @@ type Remark struct {
 
 // WhyShard explains each scheduler's decision about a shard. It returns false if the shard does not exist.
 func WhyShard(in Input, shard ident.ShardID) (Note, bool) {
-	sh := in.Snapshot.Shard(shard)
+	sh := in.Survey.Shard(shard)
 	if sh == nil {
 		return Note{}, false
 	}
@@ -35,7 +35,7 @@ func WhyShard(in Input, shard ident.ShardID) (Note, bool) {
 
 // WhyStore explains each scheduler's decision about a store. It returns false if the store does not exist.
 func WhyStore(in Input, store ident.StoreID) (Note, bool) {
-	at := in.Snapshot.Place(store)
+	at := in.Survey.Place(store)
 	if at < 0 {
 		return Note{}, false
 	}
@@ -49,9 +49,9 @@ func WhyStore(in Input, store ident.StoreID) (Note, bool) {
 func why(in Input, explain func(*pass, *Scheduler)) Note {
 	ps := open(in)
 	ps.note = &Note{}
-	if !in.Snapshot.Settled {
+	if !in.Survey.Settled {
 		ps.by = "all"
-		ps.say("nothing is planned: %s", in.Snapshot.Obstacle)
+		ps.say("nothing is planned: %s", in.Survey.Obstacle)
 	}
 	for _, s := range All() {
 		ps.by = s.Name

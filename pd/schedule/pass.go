@@ -47,13 +47,13 @@ func Known(name string) bool {
 
 // Input is everything that the schedulers need for one run.
 type Input struct {
-	Snapshot   *cluster.Snapshot
+	Survey     *cluster.Survey
 	Rules      placement.Rules
 	Controller *operation.Controller
 	// Paused reports whether the named scheduler is paused, and so must plan nothing.
 	Paused   func(name string) bool
 	Requests []AdminRequest
-	// History is the load that was observed before this cluster snapshot. Nil counts as an empty history.
+	// History is the load that was observed before this survey. Nil counts as an empty history.
 	History *History
 	// Locality says which stores are near the routers that use each shard. Several schedulers use it to keep leaders
 	// near these routers. It must be empty while the locality scheduler is paused, so that the pause turns this
@@ -68,7 +68,7 @@ type Input struct {
 // plans nothing until the stores have reported their state to this driver. Shard splits are planned separately, by
 // the function Splits.
 func Pass(in Input) []*operation.Operation {
-	if !in.Snapshot.Settled {
+	if !in.Survey.Settled {
 		return nil
 	}
 	ps := open(in)
@@ -113,14 +113,14 @@ type pass struct {
 
 func open(in Input) *pass {
 	ps := &pass{
-		PlanContext: placement.NewPlanContext(in.Snapshot, in.Rules),
+		PlanContext: placement.NewPlanContext(in.Survey, in.Rules),
 		controller:  in.Controller,
 		requests:    in.Requests,
 		history:     cmp.Or(in.History, &History{}),
 		locality:    in.Locality,
 		maySplit:    in.MaySplit,
 		isPaused:    in.Paused,
-		busy:        make([]bool, len(in.Snapshot.Shards)),
+		busy:        make([]bool, len(in.Survey.Shards)),
 		probes:      maxProbes,
 		taken:       map[int]map[int]int{},
 		sender:      map[int32]sender{},
@@ -156,7 +156,7 @@ func (ps *pass) idle(i int) bool {
 // returns false if the change is impossible or unnecessary, or would exceed the limits on concurrent operations.
 func (ps *pass) add(i int, to operation.Layout, urgent bool, why string, args ...any) bool {
 	sh := &ps.Shards[i]
-	op, err := operation.New(ps.Snapshot, sh, to, ps.by, "")
+	op, err := operation.New(ps.Survey, sh, to, ps.by, "")
 	if err != nil {
 		return ps.say("cannot be: %v", err)
 	}

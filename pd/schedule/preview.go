@@ -29,7 +29,7 @@ func NewPreview(in Input, running []*operation.Operation) Preview {
 		return !slices.Contains([]string{"repair", drainScheduler, leadersScheduler, balanceScheduler}, name)
 	}
 	p := Preview{start: finish(in, running)}
-	p.ops, p.end, p.cut = forecast(p.start, 1+maxPreviewVisits/max(1, len(in.Snapshot.Shards)))
+	p.ops, p.end, p.cut = forecast(p.start, 1+maxPreviewVisits/max(1, len(in.Survey.Shards)))
 	for _, op := range p.ops {
 		if isPaused != nil && isPaused(op.By) && !slices.Contains(p.paused, op.By) {
 			p.paused = append(p.paused, op.By)
@@ -52,7 +52,7 @@ func (p Preview) Moves(without Preview) []string {
 	before, after := Accounts(p.start), Accounts(p.end)
 	for at := range after {
 		if change := describeChange(&before[at], &after[at]); change != "" {
-			lines = append(lines, fmt.Sprintf("store %v would %s", p.end.Snapshot.Stores[at].ID, change))
+			lines = append(lines, fmt.Sprintf("store %v would %s", p.end.Survey.Stores[at].ID, change))
 		}
 	}
 	return lines

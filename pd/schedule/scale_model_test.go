@@ -76,7 +76,7 @@ func newFleet(tb testing.TB, stores, shards int) *fleet {
 		f.addStore(uint64(i + 1))
 	}
 	ranges := partition.Even(shards)
-	for i, on := range firstStores(f.view.Snapshot(f.now).Stores, placement.Rules{}.WithDefaults(), shards) {
+	for i, on := range firstStores(f.view.Survey(f.now).Stores, placement.Rules{}.WithDefaults(), shards) {
 		f.addGroup(&metapb.HashRange{First: uint32(ranges[i].First), Last: uint32(ranges[i].Last)}, on)
 	}
 	f.view.SetBootstrapped()

@@ -140,7 +140,7 @@ func (d *driver) run(seconds int) *cost {
 func (d *driver) loseStore() *cost {
 	d.loaded = false
 	d.kill(d.stores[0])
-	return d.runUntil(func() bool { return d.in.Snapshot.Stores[0].Gone() })
+	return d.runUntil(func() bool { return d.in.Survey.Stores[0].Gone() })
 }
 
 func (d *driver) repair() *cost {
@@ -207,10 +207,10 @@ func (d *driver) exchange() {
 
 func (d *driver) place() {
 	var acts []*operation.Act
-	d.measure("snapshot", func() { d.in.Snapshot = d.view.Snapshot(d.now) })
-	d.measure("advance", func() { acts, _ = d.in.Controller.Advance(d.in.Snapshot) })
-	for i := range d.in.Snapshot.Shards {
-		acts = append(acts, d.dropLeaver(&d.in.Snapshot.Shards[i])...)
+	d.measure("snapshot", func() { d.in.Survey = d.view.Survey(d.now) })
+	d.measure("advance", func() { acts, _ = d.in.Controller.Advance(d.in.Survey) })
+	for i := range d.in.Survey.Shards {
+		acts = append(acts, d.dropLeaver(&d.in.Survey.Shards[i])...)
 	}
 	d.act(acts)
 	d.measure("pass", func() {
@@ -219,7 +219,7 @@ func (d *driver) place() {
 		}
 	})
 	d.measure("splits", func() {
-		d.in.History.Observe(d.in.Snapshot, d.in.Rules)
+		d.in.History.Observe(d.in.Survey, d.in.Rules)
 		if len(Splits(d.in)) > 0 {
 			d.tb.Fatal("a shard splits, which the fleet does not simulate")
 		}

@@ -416,9 +416,9 @@ func TestNothingIsPlannedBeforeTheStoresHaveReported(t *testing.T) {
 	m.kill(3)
 	m.now = m.now.Add(time.Hour)
 	m.join(nil)
-	snap := *m.paint()
-	snap.Settled = false
-	if ops := Pass(m.input(&snap)); len(ops) > 0 {
+	survey := *m.paint()
+	survey.Settled = false
+	if ops := Pass(m.input(&survey)); len(ops) > 0 {
 		t.Errorf("planned %v", ops[0].Why)
 	}
 }

@@ -31,7 +31,7 @@ type Split struct {
 // Splits returns the automatic splits to begin now. Call it only after starting the operations that Pass has planned,
 // because all other schedulers have priority over splits.
 func Splits(in Input) []Split {
-	if !in.Snapshot.Settled || !in.Rules.SplitAuto || (in.Paused != nil && in.Paused(SplitScheduler)) {
+	if !in.Survey.Settled || !in.Rules.SplitAuto || (in.Paused != nil && in.Paused(SplitScheduler)) {
 		return nil
 	}
 	sp := newSplitter(open(in))
@@ -54,7 +54,7 @@ func Splits(in Input) []Split {
 		if sp.maySplit(sh.ID) != nil {
 			continue
 		}
-		sp.PutSplit(sp.Snapshot, sh)
+		sp.PutSplit(sp.Survey, sh)
 		sp.shards++
 		splits = append(splits, Split{sh.ID, reason.text, reason.cut})
 	}
@@ -77,7 +77,7 @@ func DueSplits(in Input) []Split {
 		var added cluster.ShardInfo
 		added.Split.Range = partition.Range{First: cluster.Middle(sh.Split.Range) + 1, Last: sh.Split.Range.Last}
 		for i := range sh.Peers {
-			sp.PutReplica(sp.Snapshot, sh.Peers[i].Store(), &added, 1)
+			sp.PutReplica(sp.Survey, sh.Peers[i].Store(), &added, 1)
 		}
 		sp.shards++
 		splits = append(splits, Split{sh.ID, reason.text, reason.cut})

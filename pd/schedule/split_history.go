@@ -49,19 +49,19 @@ type storeHistory struct {
 	overloadedAt          time.Time
 }
 
-// Observe adds the load shown in a cluster snapshot to the history. It should be called about once a second.
-func (h *History) Observe(snap *cluster.Snapshot, rules placement.Rules) {
+// Observe adds the load shown in a survey to the history. It should be called about once a second.
+func (h *History) Observe(survey *cluster.Survey, rules placement.Rules) {
 	if h.began.IsZero() {
-		h.began, h.last = snap.At, snap.At
+		h.began, h.last = survey.At, survey.At
 		h.stores = map[ident.StoreID]storeHistory{}
 	}
-	current := h.currentWindow(snap.At, rules.SplitWindow)
-	current.firstPages += float64(h.observeStores(snap))
-	current.requests += h.observeShards(snap, rules) * snap.At.Sub(h.last).Seconds()
-	h.namespaceBusySince = namespacesAbove(snap, busyNamespaceRate(rules), h.namespaceBusySince)
-	h.namespaceHotSince = namespacesAbove(snap, hotFactor*rules.SplitSpreadRate, h.namespaceHotSince)
-	h.observeChildren(snap)
-	h.last = snap.At
+	current := h.currentWindow(survey.At, rules.SplitWindow)
+	current.firstPages += float64(h.observeStores(survey))
+	current.requests += h.observeShards(survey, rules) * survey.At.Sub(h.last).Seconds()
+	h.namespaceBusySince = namespacesAbove(survey, busyNamespaceRate(rules), h.namespaceBusySince)
+	h.namespaceHotSince = namespacesAbove(survey, hotFactor*rules.SplitSpreadRate, h.namespaceHotSince)
+	h.observeChildren(survey)
+	h.last = survey.At
 }
 
 func (h *History) currentWindow(now time.Time, length time.Duration) *window {
@@ -74,9 +74,9 @@ func (h *History) currentWindow(now time.Time, length time.Duration) *window {
 
 // observeStores saves the latest counters of all stores. It returns the number of requests for a scan's first page
 // since the last call. A cluster-wide scan sends such a request to every shard, so each split adds to this load.
-func (h *History) observeStores(snap *cluster.Snapshot) (firstPages uint64) {
-	for i := range snap.Stores {
-		s := &snap.Stores[i]
+func (h *History) observeStores(survey *cluster.Survey) (firstPages uint64) {
+	for i := range survey.Stores {
+		s := &survey.Stores[i]
 		if s.Absent {
 			continue
 		}
@@ -85,7 +85,7 @@ func (h *History) observeStores(snap *cluster.Snapshot) (firstPages uint64) {
 		if known {
 			firstPages += increase(before.firstPages, s.FirstPages)
 			if increase(before.overloads, s.Overloads) > 0 {
-				next.overloadedAt = snap.At
+				next.overloadedAt = survey.At
 			}
 		}
 		h.stores[s.ID] = next
@@ -103,17 +103,17 @@ func increase(before, now uint64) uint64 {
 }
 
 // observeShards records which shards are busy, and returns the cluster's requests per second.
-func (h *History) observeShards(snap *cluster.Snapshot, rules placement.Rules) (rate float64) {
+func (h *History) observeShards(survey *cluster.Survey, rules placement.Rules) (rate float64) {
 	busy := map[ident.ShardID]time.Time{}
-	for i := range snap.Shards {
-		sh := &snap.Shards[i]
+	for i := range survey.Shards {
+		sh := &survey.Shards[i]
 		rate += sh.Heat()
 		if sh.Heat() < rules.SplitSpreadRate {
 			continue
 		}
 		since, known := h.busySince[sh.ID]
 		if !known {
-			since = snap.At
+			since = survey.At
 		}
 		busy[sh.ID] = since
 	}
@@ -122,12 +122,12 @@ func (h *History) observeShards(snap *cluster.Snapshot, rules placement.Rules) (
 }
 
 // namespacesAbove returns since when each namespace has had at least the given rate. "before" is the previous result.
-func namespacesAbove(snap *cluster.Snapshot, rate float64, before map[string]time.Time) map[string]time.Time {
+func namespacesAbove(survey *cluster.Survey, rate float64, before map[string]time.Time) map[string]time.Time {
 	since := map[string]time.Time{}
-	for i := range snap.Shards {
-		for _, n := range snap.Shards[i].Split.Namespaces {
+	for i := range survey.Shards {
+		for _, n := range survey.Shards[i].Split.Namespaces {
 			if n.Heat >= rate {
-				since[n.Name] = cmp.Or(before[n.Name], snap.At)
+				since[n.Name] = cmp.Or(before[n.Name], survey.At)
 			}
 		}
 	}

@@ -39,16 +39,16 @@ func (m *model) splitting() (n int) {
 }
 
 // split advances the running splits and begins new ones.
-func (m *model) split(snap *cluster.Snapshot) {
+func (m *model) split(survey *cluster.Survey) {
 	for _, sh := range slices.Clone(m.shards) {
 		if sh.Split.Running {
-			m.copyShard(snap, sh)
+			m.copyShard(survey, sh)
 		}
 	}
 	m.stores[0].FirstPages += m.firstPages
 	m.stores[0].Overloads += m.overloads
-	m.history.Observe(snap, m.rules)
-	for _, s := range Splits(m.input(snap)) {
+	m.history.Observe(survey, m.rules)
+	for _, s := range Splits(m.input(survey)) {
 		sh := m.shard(s.Shard)
 		m.checkSplit(sh)
 		sh.Split.Running, sh.toCopy, sh.Blocked = true, sh.Bytes, "it is being split"
@@ -77,10 +77,10 @@ func (m *model) checkSplit(sh *mShard) {
 	}
 }
 
-func (m *model) copyShard(snap *cluster.Snapshot, sh *mShard) {
+func (m *model) copyShard(survey *cluster.Survey, sh *mShard) {
 	sh.toCopy -= min(sh.toCopy, m.bytesPerTick)
 	switch {
-	case m.failure != "" || slices.ContainsFunc(sh.hosts, func(s ident.StoreID) bool { return snap.Store(s).Gone() }):
+	case m.failure != "" || slices.ContainsFunc(sh.hosts, func(s ident.StoreID) bool { return survey.Store(s).Gone() }):
 		sh.Blocked = ""
 		sh.Split.Running, sh.Split.Failure, sh.Split.FailedAt = false, m.failure, m.now
 		sh.Split.Failures++

@@ -29,7 +29,7 @@ type Stuck struct {
 
 // FindStuck returns the stores that cannot become empty at present.
 func FindStuck(in Input) []Stuck {
-	if !in.Snapshot.Settled || !slices.ContainsFunc(in.Snapshot.Stores, shouldEmpty) {
+	if !in.Survey.Settled || !slices.ContainsFunc(in.Survey.Stores, shouldEmpty) {
 		return nil
 	}
 	ps := openTrial(in)

@@ -261,10 +261,10 @@ func (c *Client) Close() error {
 // pick chooses a reachable router round robin, or any router if none is reachable. The argument, which may be nil, is
 // the router on which the call has just failed. That router is the last choice among the reachable routers.
 func (c *Client) pick(failed *endpoint) *endpoint {
-	turn := int(c.next.Add(1) % uint64(len(c.routers)))
-	choice := c.routers[turn]
+	rotation := int(c.next.Add(1) % uint64(len(c.routers)))
+	choice := c.routers[rotation]
 	for i := range c.routers {
-		e := c.routers[(turn+i)%len(c.routers)]
+		e := c.routers[(rotation+i)%len(c.routers)]
 		if e.stream.Err() != nil {
 			continue
 		}

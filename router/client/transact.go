@@ -30,8 +30,8 @@ func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 		defer cancel()
 	}
 	deadline, _ := ctx.Deadline()
-	turns := turns{keys: &c.hotKeys}
-	defer turns.end()
+	locks := keyLocks{keys: &c.hotKeys}
+	defer locks.end()
 	earlier := &conflicts{}
 	for {
 		began := time.Now()
@@ -41,11 +41,11 @@ func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 		}
 		earlier.add(tx)
 		lastRun, attempt := time.Since(began), earlier.count-1
-		if earlier.count == 1 && turns.await(ctx, tx.view.rewritten(), time.Until(deadline)*3/4) {
+		if earlier.count == 1 && locks.await(ctx, tx.view.rewritten(), time.Until(deadline)*3/4) {
 			continue
 		}
-		if len(turns.held) > 0 {
-			// While this call holds the turn on its keys, the client's other Transact calls on those keys wait behind
+		if len(locks.held) > 0 {
+			// While this call holds the locks on its keys, the client's other Transact calls on those keys wait behind
 			// it. So use the shortest backoff. A long pause would stall them all, while other processes kept winning
 			// the conflicts.
 			attempt = 0

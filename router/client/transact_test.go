@@ -94,7 +94,7 @@ func TestTransactionsOnAHotKeyTakeTurns(t *testing.T) {
 	})
 }
 
-// The inner call needs the turn that the outer one has.
+// The inner call needs the lock that the outer one has.
 func TestANestedTransactDoesNotWaitForItsCallerForever(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		kv := open(t, client.Options{Timeout: time.Minute}, start(t, newData()))

@@ -56,8 +56,8 @@ type Engine interface {
 	// View returns a handle for reading a space. The handle stays valid until it is released, even if the space is
 	// dropped.
 	View(Space) (View, error)
-	// Snapshot takes a snapshot of the current content of a space.
-	Snapshot(Space) (Snapshot, error)
+	// FixedView returns a fixed view of the current content of a space.
+	FixedView(Space) (FixedView, error)
 
 	// Import starts building a new space from sorted keys. The space appears all at once, at Importer.Finish.
 	Import() (Importer, error)
@@ -80,7 +80,7 @@ type Engine interface {
 
 	Journal
 
-	// Close closes the engine, without syncing it. If a view, snapshot, iterator or batch has not been released,
+	// Close closes the engine, without syncing it. If a view, fixed view, iterator or batch has not been released,
 	// Close returns an error and the engine stays open.
 	Close() error
 }
@@ -119,7 +119,7 @@ type View interface {
 	Space() Space
 	// Get returns the newest committed value, as a copy that the caller owns.
 	Get(key []byte) (value []byte, ok bool, err error)
-	// GetMany reads the newest committed value of each key, but not from a single snapshot. It calls the callback for
+	// GetMany reads the newest committed value of each key, but not all as of one moment. It calls the callback for
 	// keys[0], keys[1] and so on. A value is valid only until the callback returns. Keys that cannot be read are
 	// skipped, and the first read error is returned at the end.
 	GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error
@@ -128,7 +128,7 @@ type View interface {
 	// Iterate returns an iterator over lower <= key < upper as of this moment.
 	// A nil bound is open.
 	Iterate(lower, upper []byte) (Iterator, error)
-	// Export iterates over a snapshot of the whole space without filling the cache.
+	// Export iterates over the whole space as of this moment, without filling the cache.
 	Export() (Iterator, error)
 	// CheckFiles verifies the checksums of the space's files. A file is checked if its first key is within the
 	// bounds. The check reads from the disk, bypassing all caches, and also covers overwritten and deleted values.
@@ -141,10 +141,10 @@ type View interface {
 	Release()
 }
 
-// Snapshot reads one space as it was at one moment, even if the space is dropped meanwhile. Unlike an iterator, a
-// Snapshot may be held for hours, because it costs disk space but no memory. It is safe for concurrent use, and is
+// FixedView reads one space as it was at one moment, even if the space is dropped meanwhile. Unlike an iterator, a
+// FixedView may be held for hours, because it costs disk space but no memory. It is safe for concurrent use, and is
 // reference-counted like a View.
-type Snapshot interface {
+type FixedView interface {
 	// Get returns a copy that the caller owns. Unlike a seek, it does not step over the deleted keys behind a missing one.
 	Get(key []byte) (value []byte, ok bool, err error)
 	// Iterate returns an iterator over lower <= key < upper. Close it before the last Release.
@@ -162,7 +162,7 @@ type Size struct {
 	HeldBytes uint64
 }
 
-// Iterator walks a snapshot of a space. It starts unpositioned: call First, Last or a Seek method before Key. Every
+// Iterator walks a space as of one moment. It starts unpositioned: call First, Last or a Seek method before Key. Every
 // method that moves the iterator reports whether the new position is valid. Next and Prev leave an invalid iterator
 // invalid. The iterator holds a reference to its view until Close. It is not safe for concurrent use.
 type Iterator interface {

@@ -148,7 +148,7 @@ func ReadCounters(view engine.View, r *kvpb.CountersRequest) (*kvpb.CountersResp
 // VisitCounters passes each of the given namespaces that has keys in this shard to the callback, with its index.
 // The argument holds their [keys.CountersKey] in ascending order. The work follows the shorter of that list and the
 // shard's own. Like [ReadCounters], it may run on any goroutine, and visits nothing unless the counters are complete.
-func VisitCounters(view engine.Snapshot, sorted [][]byte, visit func(int, *keys.Counters)) (complete bool, err error) {
+func VisitCounters(view engine.FixedView, sorted [][]byte, visit func(int, *keys.Counters)) (complete bool, err error) {
 	if cursor, err := readCursor(view); err != nil || cursor != keys.CountedAll || len(sorted) == 0 {
 		return cursor == keys.CountedAll, err
 	}

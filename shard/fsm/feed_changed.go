@@ -20,17 +20,17 @@ type getter interface {
 	Get(key []byte) (value []byte, ok bool, err error)
 }
 
-// Pinned preserves the state of a shard at one moment, so that a backup can read it. Snapshot holds the data. History
-// says which recent writes are recorded in that snapshot.
+// Pinned preserves the state of a shard at one moment, so that a backup can read it. View holds the data. History
+// says which recent writes are recorded in that view.
 type Pinned struct {
-	Snapshot engine.Snapshot
-	History  History
-	// TimeMs is the shard's time at the snapshot. It decides which records count as expired.
+	View    engine.FixedView
+	History History
+	// TimeMs is the shard's time in the view. It decides which records count as expired.
 	TimeMs uint64
 }
 
 // ReadChanged returns one page of an incremental backup: records that were written after the version q.After (B9). It
-// takes the keys from the shard's history of recent writes, and the values from p.Snapshot. An existing key is
+// takes the keys from the shard's history of recent writes, and the values from p.View. An existing key is
 // returned once, however often it was written. A deleted key may appear in several pages.
 //
 // The callback "room" reserves memory for each record. If it returns false, the page ends before that record.
@@ -39,7 +39,7 @@ func (p Pinned) ReadChanged(q PageQuery, room func(bytes int) bool) (*kvpb.ScanP
 		return nil, ErrHistoryGone
 	}
 	q.MaxBytes, q.WithCommits = changedHistoryBytes, true
-	history, err := readPage(p.Snapshot, &p.History, &q)
+	history, err := readPage(p.View, &p.History, &q)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func parseChanges(encoded []byte) (changes []versionedChange, last map[string]ui
 // collection is also reported as deleted while it is still being restored or imported.
 func (p Pinned) recordAfter(c *versionedChange) (*kvpb.Record, error) {
 	deletion := &kvpb.Record{Key: bytes.Clone(c.Key), Deleted: true}
-	value, ok, err := p.Snapshot.Get(keys.AppendData(nil, c.Key))
+	value, ok, err := p.View.Get(keys.AppendData(nil, c.Key))
 	if err != nil || (!ok && !c.Deleted) {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (p Pinned) recordAfter(c *versionedChange) (*kvpb.Record, error) {
 	case r.Expired(p.TimeMs), r.IsCollection() && collection.IsLoading(r.Value):
 		return deletion, nil
 	}
-	if r, err = r.Assemble(keys.StoredNodes{Get: p.Snapshot.Get, Key: c.Key, ID: r.Collection}); err != nil {
+	if r, err = r.Assemble(keys.StoredNodes{Get: p.View.Get, Key: c.Key, ID: r.Collection}); err != nil {
 		return nil, err
 	}
 	record := &kvpb.Record{Key: deletion.Key, Version: r.Version, ExpiryMs: r.Expiry, Type: kvpb.ValueType(r.Type)}

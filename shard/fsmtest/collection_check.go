@@ -21,7 +21,7 @@ import (
 //   - Every collection passes collection.Check.
 //   - No node has a higher version than its head (C7), and no two collections share an ID (C1).
 //   - If the space has any node, the flag keys.HadNodes is set (C9).
-func CheckCollections(space engine.Snapshot) error {
+func CheckCollections(space engine.FixedView) error {
 	c, err := readCollections(space)
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ type owner struct {
 	id   uint64
 }
 
-func readCollections(space engine.Snapshot) (*collections, error) {
+func readCollections(space engine.FixedView) (*collections, error) {
 	it, err := space.Iterate(nil, nil)
 	if err != nil {
 		return nil, err

@@ -74,7 +74,7 @@ func TestADeltaHasOneEditAcrossPrunes(t *testing.T) {
 	}
 	s.commit(false)
 	s.check()
-	pinned := fsm.Pinned{Snapshot: s.view, History: s.machine.History(), TimeMs: s.nowMs}
+	pinned := fsm.Pinned{View: s.view, History: s.machine.History(), TimeMs: s.nowMs}
 	page, err := pinned.ReadChanged(fsm.PageQuery{After: since, Hashes: partition.Whole}, func(int) bool { return true })
 	if err != nil || len(page.Records) != 1 || len(page.Edits) != 1 || page.Edits[0].FromVersion != since || page.Edits[0].ToVersion != since+6 {
 		t.Errorf("after version %d: %v, %v", since, page, err)

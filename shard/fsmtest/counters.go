@@ -21,7 +21,7 @@ import (
 // compared.
 //
 // Elements that were trimmed off a collection count until they are deleted from the engine.
-func CheckCounters(space engine.Snapshot) error {
+func CheckCounters(space engine.FixedView) error {
 	s, err := scanCounters(space)
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ type counterScan struct {
 	hasSum map[keys.TreeKey]bool
 }
 
-func scanCounters(space engine.Snapshot) (*counterScan, error) {
+func scanCounters(space engine.FixedView) (*counterScan, error) {
 	c, err := readCollections(space)
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func scanCounters(space engine.Snapshot) (*counterScan, error) {
 	return s, eachRecord(space, keys.Data, s.addKey)
 }
 
-func eachRecord(space engine.Snapshot, prefix keys.Prefix, visit func(key, value []byte) error) error {
+func eachRecord(space engine.FixedView, prefix keys.Prefix, visit func(key, value []byte) error) error {
 	it, err := space.Iterate(prefix.Bounds())
 	if err != nil {
 		return err

@@ -31,7 +31,7 @@ func TestADeltaHasNoEditOfAnOverdueCollection(t *testing.T) {
 			}
 			s.apply(commit)
 
-			pinned := fsm.Pinned{Snapshot: s.view, History: s.machine.History(), TimeMs: s.nowMs}
+			pinned := fsm.Pinned{View: s.view, History: s.machine.History(), TimeMs: s.nowMs}
 			page, err := pinned.ReadChanged(fsm.PageQuery{After: since, Hashes: partition.Whole}, func(int) bool { return true })
 			if err != nil || len(page.Records) != 1 || page.Records[0].Deleted || (len(page.Edits) == 0) != (ttlMs == 100) {
 				t.Errorf("in a part: %t, TTL %d ms: the page is %v, %v", inPart, ttlMs, page, err)

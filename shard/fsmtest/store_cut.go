@@ -78,7 +78,7 @@ func (p pin) changed(after *kvpb.CutPosition) *kvpb.Response {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	hashes := partition.Range{First: partition.Hash(after.Range.First), Last: partition.Hash(after.Range.Last)}
-	pinned := fsm.Pinned{Snapshot: s.shard.view, History: s.shard.machine.History(), TimeMs: s.nowMs()}
+	pinned := fsm.Pinned{View: s.shard.view, History: s.shard.machine.History(), TimeMs: s.nowMs()}
 	page, err := pinned.ReadChanged(fsm.PageQuery{After: after.Position.Version, Hashes: hashes, Generation: p.generation}, func(int) bool { return true })
 	if errors.Is(err, fsm.ErrHistoryGone) {
 		return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "shard %v no longer has these changes", s.shard.id))

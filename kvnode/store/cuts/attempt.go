@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Host is what this package needs from a replica in order to take the shard's snapshot for a backup.
+// Host is what this package needs from a replica in order to take the shard's pin for a cut.
 type Host interface {
 	// Leads reports whether the replica still runs and is the leader.
 	Leads() bool
@@ -30,12 +30,12 @@ type Host interface {
 	ResumeWrites()
 	// AppliedAll returns the applied index, and whether every entry in the Raft log is applied.
 	AppliedAll() (index uint64, all bool)
-	// TakePin takes the shard's snapshot for a backup, by running Take on the applier goroutine. The worker then
+	// TakePin takes the shard's pin for a cut, by running Take on the applier goroutine. The worker then
 	// calls "done" with the result.
 	TakePin(needsHistory bool, done func(*Pin, error))
 }
 
-// Replica holds one replica's state for cuts and snapshots.
+// Replica holds one replica's state for cuts and read snapshots.
 type Replica struct {
 	service *Service
 	worker  *Worker
@@ -43,34 +43,34 @@ type Replica struct {
 	row     *metapb.Shard
 	host    Host
 
-	attempt *attempt // attempt is nil unless the replica is taking part in a cut, a backup's snapshot of all shards.
+	attempt *attempt // attempt is nil unless the replica is taking part in a cut.
 	// notBeforeMs is the earliest time, by Config.Elapsed, for the next attempt.
 	notBeforeMs uint64
 
-	snapshotHost     SnapshotHost
-	snapshotAttempts []*snapshotAttempt
+	readSnapshotHost     ReadSnapshotHost
+	readSnapshotAttempts []*readSnapshotAttempt
 	// marked lists the attempts that note writes. The applier reads the list, so it is replaced and never changed.
-	marked atomic.Pointer[[]*snapshotAttempt]
+	marked atomic.Pointer[[]*readSnapshotAttempt]
 	// holds has those that are open or not paid off.
 	holds, openHolds []*hold
 	parked           []*fsm.Proposal
 }
 
-// NewReplica returns the state that a newly started replica needs to take backup snapshots. "row" is the shard's
+// NewReplica returns the state that a newly started replica needs to take pins. "row" is the shard's
 // metadata from the placement driver.
-func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host, snapshotHost SnapshotHost) *Replica {
-	return &Replica{service: w.service, worker: w, shard: shard, row: row, host: host, snapshotHost: snapshotHost}
+func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host, readSnapshotHost ReadSnapshotHost) *Replica {
+	return &Replica{service: w.service, worker: w, shard: shard, row: row, host: host, readSnapshotHost: readSnapshotHost}
 }
 
-// attempt is a leader's state while it takes its shard's snapshot for a backup. A router sends three requests:
+// attempt is a leader's state while it takes part in a cut. A router sends three requests:
 //
 //	request  method   what the leader does
 //	drain    begin    refuses to prepare transactions, and answers when none is prepared (B1)
-//	pin      pause    stops proposing; when its log is applied, the applier takes the snapshot (B2)
+//	pin      pause    stops proposing; when its log is applied, the applier takes the pin (B2)
 //	confirm  confirm  checks that its log has not grown, resumes, and answers if it still leads (B3)
 //
-// Two checks alone make the snapshot correct. It must hold no prepared transaction, and the leader's log must still
-// end at the snapshot when the confirm request arrives. So the leader may safely resume transactions and writes
+// Two checks alone make the pin correct. It must hold no prepared transaction, and the leader's log must still
+// end at the pin when the confirm request arrives. So the leader may safely resume transactions and writes
 // early. At worst, a check fails and the attempt is lost.
 type attempt struct {
 	cut          uint64
@@ -79,8 +79,8 @@ type attempt struct {
 	holdsHistory bool    // holdsHistory says that the shard must keep its later changes for an incremental backup (B8).
 	endDrain     func()  // endDrain lets the shard prepare transactions again. It is nil until Host.Drain has returned.
 	waiting      Request // the router's request that is not answered yet
-	pin          *Pin    // the shard's snapshot for the backup; nil until it has been taken
-	// pausedMs is when the shard paused its writes for the snapshot, and untilMs is when this attempt times out. Both
+	pin          *Pin    // nil until it has been taken
+	// pausedMs is when the shard paused its writes for the pin, and untilMs is when this attempt times out. Both
 	// are values of Config.Elapsed.
 	pausedMs, untilMs uint64
 }
@@ -91,7 +91,7 @@ const (
 	draining stage = iota
 	drained
 	paused  // new writes are held back, while earlier entries are still being committed or applied
-	pinning // the applier is taking the pin, the shard's snapshot for the backup
+	pinning // the applier is taking the pin
 	pinned
 )
 
@@ -154,7 +154,7 @@ func (a *attempt) completeDrain(why *kvpb.ErrorDetail) {
 	case why.Reason == kvpb.Reason_REASON_BUSY && why.Lock == nil:
 		// Replace BUSY by CUT_LOST, which makes the router give up this attempt. Given BUSY, the router would keep
 		// retrying this shard. All other shards would meanwhile refuse transactions, because they wait for the
-		// snapshot.
+		// pin.
 		d := r.service.Lost(r.shard, "%s", why.Message)
 		d.RetryAfterMs = why.RetryAfterMs
 		a.end(d)
@@ -180,7 +180,7 @@ func (a *attempt) check(now uint64) *kvpb.ErrorDetail {
 	return nil
 }
 
-// pause stops the shard's writes for at most MaxPause, so that a snapshot can be taken for a backup.
+// pause stops the shard's writes for at most MaxPause, so that a pin can be taken.
 func (a *attempt) pause(request Request, now uint64) {
 	s := a.replica.service
 	a.stage, a.waiting = paused, request
@@ -190,17 +190,17 @@ func (a *attempt) pause(request Request, now uint64) {
 }
 
 // NoteApplied must be called whenever the replica has applied entries. A backup may be waiting, with writes paused,
-// until the whole log is applied. NoteApplied then starts to take the backup's snapshot.
+// until the whole log is applied. NoteApplied then starts to take the pin.
 func (r *Replica) NoteApplied() {
 	if r.attempt != nil {
 		r.attempt.pinIfApplied()
 	}
-	for _, a := range r.snapshotAttempts {
+	for _, a := range r.readSnapshotAttempts {
 		a.reviewLocks()
 	}
 }
 
-// pinIfApplied asks the applier for the backup snapshot, if writes are paused and the replica has applied its whole
+// pinIfApplied asks the applier for the pin, if writes are paused and the replica has applied its whole
 // log.
 func (a *attempt) pinIfApplied() {
 	if _, all := a.replica.host.AppliedAll(); a.stage == paused && all {
@@ -214,7 +214,7 @@ func (a *attempt) completePin(p *Pin, err error) {
 	case err != nil:
 		a.end(r.service.Lost(r.shard, "shard %v could not be pinned: %v", r.shard, err))
 	case r.attempt != a:
-		r.worker.release(p.snapshot)
+		r.worker.release(p.view)
 	default:
 		a.stage, a.pin = pinned, p
 		p.cut, p.shard, p.row = a.cut, r.shard, r.row
@@ -226,10 +226,10 @@ func (a *attempt) completePin(p *Pin, err error) {
 	}
 }
 
-// confirm is the last step in taking a shard's snapshot for a backup. It checks that the shard has had no write since
-// the snapshot:
+// confirm is the last step in taking a shard's pin for a cut. It checks that the shard has had no write since
+// the pin:
 //
-//  1. This replica's log must still end at the snapshot's index. The shard's paused writes resume after this check.
+//  1. This replica's log must still end at the pin's index. The shard's paused writes resume after this check.
 //  2. A majority must confirm that this replica still leads. Otherwise another leader might have accepted writes.
 func (a *attempt) confirm(request Request, now uint64) {
 	r := a.replica
@@ -260,7 +260,7 @@ func (a *attempt) end(why *kvpb.ErrorDetail) {
 		a.endPause()
 	}
 	if a.pin != nil {
-		r.worker.release(a.pin.snapshot)
+		r.worker.release(a.pin.view)
 	}
 	if a.waiting != nil {
 		a.takeWaiting().Refuse(why)

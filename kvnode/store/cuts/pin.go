@@ -15,28 +15,28 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Pin is an engine snapshot of one shard, from which a backup or a client reads. The goroutines that serve reads may call the
+// Pin is a fixed view of one shard, from which a backup or a client reads. The goroutines that serve reads may call the
 // methods of a Pin.
 //
 // A Pin does not depend on its replica. It stays readable after the replica has stopped leading, has moved or has
 // split (B4). A Pin lives only in memory, so a restart leaves nothing to clean up.
 type Pin struct {
-	cut      uint64
-	shard    ident.ShardID
-	row      *metapb.Shard // the shard's record, from the replica that took the snapshot
-	space    engine.Space
-	snapshot engine.Snapshot
-	// These are the shard's applied index, time and history of changes in the snapshot.
+	cut   uint64
+	shard ident.ShardID
+	row   *metapb.Shard // the shard's record, from the replica that took the pin
+	space engine.Space
+	view  engine.FixedView
+	// These are the shard's applied index, time and history of changes in the pin.
 	index, timeMs uint64
 	history       fsm.History
 	gates         command.Gates
 	version       uint64
-	// untilMs is when this snapshot expires, on the store's monotonic clock. Each use extends it. Only the worker
+	// untilMs is when this pin expires, on the store's monotonic clock. Each use extends it. Only the worker
 	// accesses the field.
 	untilMs uint64
 }
 
-// Take takes a snapshot of a shard's state machine. It must run on the applier between two batches, when the
+// Take takes a pin of a shard's state machine. It must run on the applier between two batches, when the
 // machine's state and locks match what the engine has stored.
 func Take(e engine.Engine, m *fsm.Machine, needsHistory bool) (*Pin, error) {
 	switch history := m.History(); {
@@ -83,13 +83,13 @@ func newPin(e engine.Engine, m *fsm.Machine) (*Pin, error) {
 	if m.Configuration().End != nil { // Its children may have newer values.
 		return nil, errors.New("the shard has split")
 	}
-	snapshot, err := e.Snapshot(m.Space())
+	view, err := e.FixedView(m.Space())
 	if err != nil {
 		return nil, err
 	}
 	state := m.State()
 	return &Pin{
-		space: m.Space(), snapshot: snapshot,
+		space: m.Space(), view: view,
 		index: state.Applied.Index, timeMs: state.Time, version: state.Version(), history: m.History(), gates: state.Gates,
 	}, nil
 }
@@ -105,13 +105,13 @@ func (p *Pin) ownGates() (own []*kvpb.Gate) {
 	return own
 }
 
-// Snapshot is the shard's data. Its keys, or those in the ranges of a client's snapshot, are not locked.
-func (p *Pin) Snapshot() engine.Snapshot { return p.snapshot }
+// FixedView is the shard's data. Its keys, or those in the ranges of a client's snapshot, are not locked.
+func (p *Pin) FixedView() engine.FixedView { return p.view }
 
-// Space is the space of the engine that the snapshot was taken of.
+// Space is the space of the engine that the pin was taken of.
 func (p *Pin) Space() engine.Space { return p.space }
 
-// TimeMs is the timestamp of the last log entry that the snapshot includes. All reads of the snapshot use this time,
+// TimeMs is the timestamp of the last log entry that the pin includes. All reads of the pin use this time,
 // so they agree on which keys have expired.
 func (p *Pin) TimeMs() uint64 { return p.timeMs }
 
@@ -141,7 +141,7 @@ func (p *Pin) ReadChanged(after *kvpb.CutPosition, room func(bytes int) bool) (*
 		After: from.Version, Generation: p.row.Generation,
 		Hashes: partition.Range{First: partition.Hash(hashes.First), Last: partition.Hash(hashes.Last)},
 	}
-	page, err := fsm.Pinned{Snapshot: p.snapshot, History: p.history, TimeMs: p.timeMs}.ReadChanged(q, room)
+	page, err := fsm.Pinned{View: p.view, History: p.history, TimeMs: p.timeMs}.ReadChanged(q, room)
 	if errors.Is(err, fsm.ErrHistoryGone) || kinship == fsm.Forgotten {
 		return nil, p.changesGone("no longer has all changes since the last delta: there were too many, or it was too long ago")
 	}

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// maxPinsPerShard bounds the backup snapshots of a shard, and so the old data that a store keeps (B5). It allows
-	// two running backups, plus the leftover snapshots of two backups that were killed.
+	// maxPinsPerShard bounds the pins of a shard, and so the old data that a store keeps (B5). It allows
+	// two running backups, plus the leftover pins of two backups that were killed.
 	maxPinsPerShard = 4
 	// cooldownFactor limits how often backups may pause a shard's writes (B5). After a pause of length T, the next
 	// pause must wait for cooldownFactor*T. For example, a pause of 250 ms can occur only once in 5 s.
@@ -35,10 +35,10 @@ const (
 // Config holds the settings and dependencies that the store gives to this package.
 type Config struct {
 	Store ident.StoreID
-	// MaxWait and MaxPause are time limits for taking a backup snapshot. MaxWait limits the time from the router's
+	// MaxWait and MaxPause are time limits for a cut. MaxWait limits the time from the router's
 	// first request until the shard pauses its writes. MaxPause limits that pause.
 	MaxWait, MaxPause time.Duration
-	// PinLifetime is how long a shard's snapshot is kept without being read or renewed.
+	// PinLifetime is how long a pin is kept without being read or renewed.
 	PinLifetime time.Duration
 	// LockWait bounds a snapshot's wait for locks, and MaxDrain the time for which it holds off transactions.
 	LockWait, MaxDrain time.Duration
@@ -58,13 +58,13 @@ type Config struct {
 type Service struct {
 	config    Config
 	metrics   metrics
-	snapshots snapshotTable
+	snapshots readSnapshotTable
 }
 
 // New returns the service of a store, and registers its metrics.
 func New(c Config) *Service {
 	s := &Service{config: c, metrics: newMetrics(c.Metrics)}
-	s.snapshots = snapshotTable{service: s, byID: map[snapshotID]*snapshot{}, byOwner: map[uint64]int{}}
+	s.snapshots = readSnapshotTable{service: s, byID: map[readSnapshotID]*readSnapshot{}, byOwner: map[uint64]int{}}
 	return s
 }
 
@@ -75,8 +75,8 @@ func (s *Service) afterTicks(d time.Duration) uint64 {
 	return s.after(max(d-s.config.TickEvery, s.config.TickEvery))
 }
 
-// Lost returns a CUT_LOST error, which says that a backup's snapshot of all shards has failed or is gone. The router
-// does not repeat the refused request, because only starting over with a new snapshot can succeed.
+// Lost returns a CUT_LOST error, which says that a cut has failed or is gone. The router
+// does not repeat the refused request, because only starting over with a new cut can succeed.
 func (s *Service) Lost(shard ident.ShardID, format string, args ...any) *kvpb.ErrorDetail {
 	d := refusal.New(kvpb.Reason_REASON_CUT_LOST, shard, format, args...)
 	d.Store = uint64(s.config.Store)

@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// SnapshotHost is what this package needs from a replica for the snapshots of clients. It runs each callback later,
+// ReadSnapshotHost is what this package needs from a replica for the snapshots of clients. It runs each callback later,
 // on the worker, unless the store stops first.
-type SnapshotHost interface {
+type ReadSnapshotHost interface {
 	// CheckLeader returns an error unless the replica runs, leads and has not split.
 	CheckLeader() *kvpb.ErrorDetail
 	Term() uint64
@@ -45,7 +45,7 @@ const (
 	stepTake    = kvpb.CutStep_CUT_STEP_SNAPSHOT_TAKE
 )
 
-// snapshotAttempt is a leader's state while it pins its shard for a client's snapshot of some ranges. A router sends
+// readSnapshotAttempt is a leader's state while it pins its shard for a client's snapshot of some ranges. A router sends
 // one of these sequences, with a drain in front if an earlier attempt has met a conflict:
 //
 //	step     what the leader does
@@ -57,9 +57,9 @@ const (
 //
 // Three checks make the snapshot correct: no lock in the ranges at the pin or at the confirmation, no write to them
 // from the mark on, and one term throughout. The drain and its [hold] only make success likely, and may end at any time.
-type snapshotAttempt struct {
+type readSnapshotAttempt struct {
 	replica *Replica
-	id      snapshotID
+	id      readSnapshotID
 	ranges  ranges
 	term    uint64
 	// step is the last one that has begun. waiting is its request until that is answered.
@@ -81,7 +81,7 @@ type snapshotAttempt struct {
 
 // stepSnapshot handles a request for a snapshot. r is nil if the store has no replica of the shard.
 func (w *Worker) stepSnapshot(r *Replica, request Request, ask *kvpb.CutStepRequest, lost func() *kvpb.ErrorDetail) {
-	a := r.snapshotAttemptOf(idOf(ask))
+	a := r.readSnapshotAttemptOf(idOf(ask))
 	isFirst := len(ask.Ranges) > 0
 	// Any other request is a repetition after a lost response.
 	if a != nil && (isFirst || a.waiting != nil || !follows(a.step, ask.Step)) {
@@ -116,11 +116,11 @@ func follows(last, next kvpb.CutStep) bool {
 	}
 }
 
-func (r *Replica) snapshotAttemptOf(id snapshotID) *snapshotAttempt {
+func (r *Replica) readSnapshotAttemptOf(id readSnapshotID) *readSnapshotAttempt {
 	if r == nil {
 		return nil
 	}
-	for _, a := range r.snapshotAttempts {
+	for _, a := range r.readSnapshotAttempts {
 		if a.id == id {
 			return a
 		}
@@ -128,23 +128,23 @@ func (r *Replica) snapshotAttemptOf(id snapshotID) *snapshotAttempt {
 	return nil
 }
 
-func (r *Replica) beginSnapshot(ask *kvpb.CutStepRequest) (*snapshotAttempt, *kvpb.ErrorDetail) {
+func (r *Replica) beginSnapshot(ask *kvpb.CutStepRequest) (*readSnapshotAttempt, *kvpb.ErrorDetail) {
 	if len(ask.Ranges) > maxRanges || ask.Step == stepPin || ask.Step == stepConfirm {
 		return nil, refusal.New(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard, "a snapshot cannot begin with %v of %d ranges", ask.Step, len(ask.Ranges))
 	}
-	a := &snapshotAttempt{replica: r, id: idOf(ask), ranges: ask.Ranges, term: r.snapshotHost.Term()}
+	a := &readSnapshotAttempt{replica: r, id: idOf(ask), ranges: ask.Ranges, term: r.readSnapshotHost.Term()}
 	if d := r.service.snapshots.begin(a.id, r.shard); d != nil {
 		return nil, d
 	}
-	if len(r.snapshotAttempts) == 0 {
+	if len(r.readSnapshotAttempts) == 0 {
 		r.worker.snapshotting = append(r.worker.snapshotting, r)
 	}
-	r.snapshotAttempts = append(r.snapshotAttempts, a)
+	r.readSnapshotAttempts = append(r.readSnapshotAttempts, a)
 	return a, nil
 }
 
 // then returns the callback for the end of a wait. It goes on with next if the attempt still can.
-func (a *snapshotAttempt) then(next func()) func(*kvpb.ErrorDetail) {
+func (a *readSnapshotAttempt) then(next func()) func(*kvpb.ErrorDetail) {
 	return func(d *kvpb.ErrorDetail) {
 		if a.ended {
 			return
@@ -160,24 +160,24 @@ func (a *snapshotAttempt) then(next func()) func(*kvpb.ErrorDetail) {
 	}
 }
 
-func (a *snapshotAttempt) check() *kvpb.ErrorDetail {
+func (a *readSnapshotAttempt) check() *kvpb.ErrorDetail {
 	r := a.replica
-	if d := r.snapshotHost.CheckLeader(); d != nil {
+	if d := r.readSnapshotHost.CheckLeader(); d != nil {
 		return d
 	}
-	if r.snapshotHost.Term() != a.term {
+	if r.readSnapshotHost.Term() != a.term {
 		return r.service.Lost(r.shard, "shard %v has had an election during the snapshot", r.shard)
 	}
 	for _, keys := range a.ranges {
-		if d := r.snapshotHost.CheckGates(keys.Start, keys.End); d != nil {
+		if d := r.readSnapshotHost.CheckGates(keys.Start, keys.End); d != nil {
 			return d
 		}
 	}
 	return nil
 }
 
-func (a *snapshotAttempt) run() {
-	host := a.replica.snapshotHost
+func (a *readSnapshotAttempt) run() {
+	host := a.replica.readSnapshotHost
 	switch {
 	case a.step == stepDrain:
 		a.drain()
@@ -195,7 +195,7 @@ func (a *snapshotAttempt) run() {
 	}
 }
 
-func (a *snapshotAttempt) drain() {
+func (a *readSnapshotAttempt) drain() {
 	h, d := a.replica.beginHold(a.ranges)
 	if d != nil {
 		a.end(d)
@@ -208,8 +208,8 @@ func (a *snapshotAttempt) drain() {
 }
 
 // awaitOpenWrites lets the writes end that have come before the hold.
-func (a *snapshotAttempt) awaitOpenWrites(next func()) {
-	if host := a.replica.snapshotHost; a.hold != nil && host.HasOpenWrites() {
+func (a *readSnapshotAttempt) awaitOpenWrites(next func()) {
+	if host := a.replica.readSnapshotHost; a.hold != nil && host.HasOpenWrites() {
 		host.AwaitEntry(a.then(next))
 		return
 	}
@@ -217,20 +217,20 @@ func (a *snapshotAttempt) awaitOpenWrites(next func()) {
 }
 
 // awaitLocks waits only for the present locks, as a read does (X6).
-func (a *snapshotAttempt) awaitLocks(next func()) {
+func (a *readSnapshotAttempt) awaitLocks(next func()) {
 	s := a.replica.service
 	a.blockers, a.afterLocks, a.locksUntilMs = a.findBlockers(), next, s.after(s.config.LockWait)
 	a.reviewLocks()
 }
 
-func (a *snapshotAttempt) findBlockers() (found []fsm.Blocker) {
+func (a *readSnapshotAttempt) findBlockers() (found []fsm.Blocker) {
 	for _, keys := range a.ranges {
-		found = a.replica.snapshotHost.Blockers(keys.Start, keys.End, found)
+		found = a.replica.readSnapshotHost.Blockers(keys.Start, keys.End, found)
 	}
 	return found
 }
 
-func (a *snapshotAttempt) reviewLocks() {
+func (a *readSnapshotAttempt) reviewLocks() {
 	a.blockers = slices.DeleteFunc(a.blockers, func(b fsm.Blocker) bool { return b.Part.Released() })
 	if next := a.afterLocks; next != nil && len(a.blockers) == 0 {
 		a.afterLocks = nil
@@ -238,13 +238,13 @@ func (a *snapshotAttempt) reviewLocks() {
 	}
 }
 
-func (a *snapshotAttempt) mark() {
+func (a *readSnapshotAttempt) mark() {
 	marked := append(slices.Clone(a.replica.markedAttempts()), a)
 	a.replica.marked.Store(&marked)
 	a.respond(&kvpb.CutStepResponse{})
 }
 
-func (r *Replica) markedAttempts() []*snapshotAttempt {
+func (r *Replica) markedAttempts() []*readSnapshotAttempt {
 	if marked := r.marked.Load(); marked != nil {
 		return *marked
 	}
@@ -267,15 +267,15 @@ func (r *Replica) NoteWritten(keys iter.Seq2[[]byte, uint64]) {
 	}
 }
 
-func (a *snapshotAttempt) takePin() {
-	a.replica.snapshotHost.OnApplier(takeRanges(a.ranges, a.term), a.completePin)
+func (a *readSnapshotAttempt) takePin() {
+	a.replica.readSnapshotHost.OnApplier(takeRanges(a.ranges, a.term), a.completePin)
 }
 
-func (a *snapshotAttempt) completePin(p *Pin, err error) {
+func (a *readSnapshotAttempt) completePin(p *Pin, err error) {
 	r := a.replica
 	switch {
 	case a.ended && err == nil:
-		r.worker.release(p.snapshot)
+		r.worker.release(p.view)
 	case a.ended:
 	case errors.Is(err, errConflict):
 		a.conflict()
@@ -284,14 +284,14 @@ func (a *snapshotAttempt) completePin(p *Pin, err error) {
 	default:
 		a.pin = p
 		p.shard, p.row = r.shard, r.row
-		if cached, ok := p.snapshot.(interface{ FillCache() }); ok { // unlike backups, clients read the same keys often
+		if cached, ok := p.view.(interface{ FillCache() }); ok { // unlike backups, clients read the same keys often
 			cached.FillCache()
 		}
 		a.then(a.reportPin)(nil)
 	}
 }
 
-func (a *snapshotAttempt) reportPin() {
+func (a *readSnapshotAttempt) reportPin() {
 	step := &kvpb.CutStepResponse{Index: a.pin.index, Position: a.pin.position(a.pin.version)}
 	switch {
 	case a.step == stepTake:
@@ -304,7 +304,7 @@ func (a *snapshotAttempt) reportPin() {
 }
 
 // confirm looks for locks first, because the applier notes the writes of a transaction before it releases its locks.
-func (a *snapshotAttempt) confirm() {
+func (a *readSnapshotAttempt) confirm() {
 	if len(a.findBlockers()) > 0 || a.written.Load() {
 		a.conflict()
 		return
@@ -312,28 +312,28 @@ func (a *snapshotAttempt) confirm() {
 	a.keep(&kvpb.CutStepResponse{})
 }
 
-func (a *snapshotAttempt) keep(step *kvpb.CutStepResponse) {
+func (a *readSnapshotAttempt) keep(step *kvpb.CutStepResponse) {
 	if replaced := a.replica.service.snapshots.keep(a.id, a.pin); replaced != nil {
-		a.replica.worker.release(replaced.snapshot)
+		a.replica.worker.release(replaced.view)
 	}
 	a.pin = nil
 	a.respond(step)
 	a.end(nil)
 }
 
-func (a *snapshotAttempt) conflict() {
+func (a *readSnapshotAttempt) conflict() {
 	a.respond(&kvpb.CutStepResponse{Conflict: true})
 	a.end(nil)
 }
 
-func (a *snapshotAttempt) respond(step *kvpb.CutStepResponse) {
+func (a *readSnapshotAttempt) respond(step *kvpb.CutStepResponse) {
 	request := a.waiting
 	a.waiting = nil
 	request.Respond(a.replica.service.response(step))
 }
 
 // tick ends the hold or the attempt if its time is over.
-func (a *snapshotAttempt) tick(now uint64) {
+func (a *readSnapshotAttempt) tick(now uint64) {
 	r := a.replica
 	if a.hold != nil && a.hold.untilMs <= now {
 		a.hold.end()
@@ -342,21 +342,21 @@ func (a *snapshotAttempt) tick(now uint64) {
 	case d != nil:
 		a.end(d)
 	case len(a.blockers) > 0 && a.locksUntilMs <= now:
-		a.end(r.snapshotHost.LockedBy(a.blockers[0]))
+		a.end(r.readSnapshotHost.LockedBy(a.blockers[0]))
 	case a.untilMs <= now:
 		a.end(r.service.Lost(r.shard, "the snapshot took longer than shard %v waits for it", r.shard))
 	}
 }
 
 // end refuses an unanswered request with the given error.
-func (a *snapshotAttempt) end(why *kvpb.ErrorDetail) {
+func (a *readSnapshotAttempt) end(why *kvpb.ErrorDetail) {
 	if a.ended {
 		return
 	}
 	r := a.replica
 	a.ended, a.afterLocks = true, nil
-	r.snapshotAttempts = without(r.snapshotAttempts, a)
-	if len(r.snapshotAttempts) == 0 {
+	r.readSnapshotAttempts = without(r.readSnapshotAttempts, a)
+	if len(r.readSnapshotAttempts) == 0 {
 		r.worker.snapshotting = without(r.worker.snapshotting, r)
 	}
 	if marked := r.markedAttempts(); slices.Contains(marked, a) {
@@ -365,7 +365,7 @@ func (a *snapshotAttempt) end(why *kvpb.ErrorDetail) {
 	r.service.snapshots.end(a.id)
 	a.hold.end()
 	if a.pin != nil {
-		r.worker.release(a.pin.snapshot)
+		r.worker.release(a.pin.view)
 	}
 	if a.waiting != nil {
 		a.waiting.Refuse(why)

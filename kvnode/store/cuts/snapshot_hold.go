@@ -74,7 +74,7 @@ func (h *hold) end() {
 	parked := r.parked
 	r.parked = nil
 	for _, p := range parked {
-		r.snapshotHost.Submit(p)
+		r.readSnapshotHost.Submit(p)
 	}
 }
 
@@ -84,7 +84,7 @@ func (r *Replica) RefusesPrepare(c *command.Command) bool {
 	return slices.ContainsFunc(r.openHolds, func(h *hold) bool { return h.ranges.areWrittenBy(c) })
 }
 
-// Parks reports whether a hold has taken the proposal. It passes that to SnapshotHost.Submit when a hold ends. The
+// Parks reports whether a hold has taken the proposal. It passes that to ReadSnapshotHost.Submit when a hold ends. The
 // shard's limit on unanswered requests bounds the parked ones.
 func (r *Replica) Parks(p *fsm.Proposal) bool {
 	for _, h := range r.openHolds {

@@ -12,30 +12,30 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// snapshotID has an owner that is not zero, so no request for a cut reaches a snapshot, nor the reverse (B32).
-type snapshotID struct{ owner, cut uint64 }
+// readSnapshotID has an owner that is not zero, so no request for a cut reaches a snapshot, nor the reverse (B32).
+type readSnapshotID struct{ owner, cut uint64 }
 
-func idOf(ask *kvpb.CutStepRequest) snapshotID { return snapshotID{ask.Owner, ask.Cut} }
+func idOf(ask *kvpb.CutStepRequest) readSnapshotID { return readSnapshotID{ask.Owner, ask.Cut} }
 
-// snapshotTable holds the pins of clients' snapshots (B33). All workers share it, so that one request reads, renews or
+// readSnapshotTable holds the pins of clients' snapshots (B33). All workers share it, so that one request reads, renews or
 // releases all shards that the store has of a snapshot.
-type snapshotTable struct {
+type readSnapshotTable struct {
 	service *Service
 
 	mu      sync.Mutex
-	byID    map[snapshotID]*snapshot
+	byID    map[readSnapshotID]*readSnapshot
 	byOwner map[uint64]int
 }
 
-// snapshot is in the table while it has a pin or a [snapshotAttempt].
-type snapshot struct {
+// readSnapshot is in the table while it has a pin or a [readSnapshotAttempt].
+type readSnapshot struct {
 	pins          map[ident.ShardID]*Pin
 	attempts      int
 	idleMs, endMs uint64
 }
 
 // begin admits an attempt, which counts against the allowance until end.
-func (t *snapshotTable) begin(id snapshotID, shard ident.ShardID) *kvpb.ErrorDetail {
+func (t *readSnapshotTable) begin(id readSnapshotID, shard ident.ShardID) *kvpb.ErrorDetail {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c, s := &t.service.config, t.byID[id]
@@ -50,7 +50,7 @@ func (t *snapshotTable) begin(id snapshotID, shard ident.ShardID) *kvpb.ErrorDet
 	case len(t.byID) >= maxSnapshots:
 		return refusal.New(kvpb.Reason_REASON_QUOTA_EXCEEDED, shard, "store %v has %d snapshots, its maximum: try again later", c.Store, maxSnapshots)
 	default:
-		s = &snapshot{pins: map[ident.ShardID]*Pin{}, endMs: t.service.after(c.SnapshotLifetime)}
+		s = &readSnapshot{pins: map[ident.ShardID]*Pin{}, endMs: t.service.after(c.SnapshotLifetime)}
 		t.byID[id] = s
 		t.byOwner[id.owner]++
 		t.service.metrics.snapshots.Inc()
@@ -60,7 +60,7 @@ func (t *snapshotTable) begin(id snapshotID, shard ident.ShardID) *kvpb.ErrorDet
 }
 
 // keep must be called between begin and end. It returns the pin that an attempt before a lost response has left, or nil.
-func (t *snapshotTable) keep(id snapshotID, p *Pin) (replaced *Pin) {
+func (t *readSnapshotTable) keep(id readSnapshotID, p *Pin) (replaced *Pin) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.byID[id]
@@ -69,14 +69,14 @@ func (t *snapshotTable) keep(id snapshotID, p *Pin) (replaced *Pin) {
 	return replaced
 }
 
-func (t *snapshotTable) end(id snapshotID) {
+func (t *readSnapshotTable) end(id readSnapshotID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.byID[id].attempts--
 	t.removeIfEmpty(id)
 }
 
-func (t *snapshotTable) removeIfEmpty(id snapshotID) {
+func (t *readSnapshotTable) removeIfEmpty(id readSnapshotID) {
 	if s := t.byID[id]; s.attempts+len(s.pins) > 0 {
 		return
 	}
@@ -89,7 +89,7 @@ func (t *snapshotTable) removeIfEmpty(id snapshotID) {
 }
 
 // use extends the snapshot's time, and returns the shard's pin with a reference for the caller, or nil.
-func (t *snapshotTable) use(id snapshotID, shard ident.ShardID) *Pin {
+func (t *readSnapshotTable) use(id readSnapshotID, shard ident.ShardID) *Pin {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.byID[id]
@@ -97,12 +97,12 @@ func (t *snapshotTable) use(id snapshotID, shard ident.ShardID) *Pin {
 		return nil
 	}
 	s.idleMs = t.service.after(t.service.config.SnapshotIdle)
-	s.pins[shard].snapshot.Retain()
+	s.pins[shard].view.Retain()
 	return s.pins[shard]
 }
 
 // drop releases the pins of one snapshot.
-func (t *snapshotTable) drop(id snapshotID, release func(engine.Snapshot)) {
+func (t *readSnapshotTable) drop(id readSnapshotID, release func(engine.FixedView)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byID[id] != nil {
@@ -111,7 +111,7 @@ func (t *snapshotTable) drop(id snapshotID, release func(engine.Snapshot)) {
 }
 
 // dropIf releases the pins of the snapshots that match, and returns the number of those.
-func (t *snapshotTable) dropIf(match func(*snapshot) bool, release func(engine.Snapshot)) (dropped int) {
+func (t *readSnapshotTable) dropIf(match func(*readSnapshot) bool, release func(engine.FixedView)) (dropped int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, s := range t.byID {
@@ -123,19 +123,19 @@ func (t *snapshotTable) dropIf(match func(*snapshot) bool, release func(engine.S
 	return dropped
 }
 
-func (t *snapshotTable) dropPins(id snapshotID, release func(engine.Snapshot)) {
+func (t *readSnapshotTable) dropPins(id readSnapshotID, release func(engine.FixedView)) {
 	s := t.byID[id]
 	for _, shard := range slices.Sorted(maps.Keys(s.pins)) {
-		release(s.pins[shard].snapshot)
+		release(s.pins[shard].view)
 	}
 	clear(s.pins)
 	t.removeIfEmpty(id)
 }
 
-// UseSnapshot returns a pin of a client's snapshot, or nil, and extends the snapshot's time. The caller must release
-// Pin.Snapshot.
-func (s *Service) UseSnapshot(shard ident.ShardID, owner, cut uint64) *Pin {
-	return s.snapshots.use(snapshotID{owner, cut}, shard)
+// UseReadSnapshot returns a pin of a client's snapshot, or nil, and extends the snapshot's time. The caller must release
+// Pin.FixedView.
+func (s *Service) UseReadSnapshot(shard ident.ShardID, owner, cut uint64) *Pin {
+	return s.snapshots.use(readSnapshotID{owner, cut}, shard)
 }
 
 func (s *Service) noSnapshot(shard ident.ShardID) *kvpb.ErrorDetail {
@@ -158,10 +158,10 @@ func (w *Worker) handleSnapshot(shard ident.ShardID, r *Replica, request Request
 			request.Refuse(s.noSnapshot(shard))
 			return
 		}
-		w.release(p.snapshot)
+		w.release(p.view)
 		request.Respond(s.response(&kvpb.CutStepResponse{}))
 	case kvpb.CutStep_CUT_STEP_RELEASE:
-		if a := r.snapshotAttemptOf(id); a != nil {
+		if a := r.readSnapshotAttemptOf(id); a != nil {
 			a.end(s.Lost(shard, "the snapshot was released"))
 		}
 		s.snapshots.drop(id, w.release)
@@ -174,13 +174,13 @@ func (w *Worker) handleSnapshot(shard ident.ShardID, r *Replica, request Request
 func (w *Worker) tickSnapshots() {
 	s, now := w.service, w.service.config.Elapsed()
 	for _, r := range w.snapshotting {
-		for _, a := range r.snapshotAttempts {
+		for _, a := range r.readSnapshotAttempts {
 			a.tick(now)
 		}
 	}
-	cause, isOver := "expired", func(s *snapshot) bool { return min(s.idleMs, s.endMs) <= now }
+	cause, isOver := "expired", func(s *readSnapshot) bool { return min(s.idleMs, s.endMs) <= now }
 	if s.config.DiskTight() {
-		cause, isOver = "disk_low", func(*snapshot) bool { return true }
+		cause, isOver = "disk_low", func(*readSnapshot) bool { return true }
 	}
 	if lost := s.snapshots.dropIf(isOver, w.release); lost > 0 {
 		s.metrics.snapshotsLost.WithLabelValues(cause).Add(float64(lost))
@@ -189,9 +189,9 @@ func (w *Worker) tickSnapshots() {
 
 func (w *Worker) closeSnapshots() {
 	for _, r := range w.snapshotting {
-		for _, a := range r.snapshotAttempts {
+		for _, a := range r.readSnapshotAttempts {
 			a.end(refusal.ShuttingDown(w.service.config.Store, r.shard))
 		}
 	}
-	w.service.snapshots.dropIf(func(*snapshot) bool { return true }, w.release)
+	w.service.snapshots.dropIf(func(*readSnapshot) bool { return true }, w.release)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Request is a router's call for one step in taking a backup snapshot. It is answered by exactly one call of Respond,
+// Request is a router's call for one step in taking a pin. It is answered by exactly one call of Respond,
 // RespondIfLeader or Refuse.
 type Request interface {
 	// Admit runs the checks that the store applies to every request. It returns an error unless a replica of this
@@ -24,22 +24,22 @@ type Request interface {
 // Worker holds the pins of one worker's shards, and the attempts to take new ones.
 type Worker struct {
 	service  *Service
-	release  func(engine.Snapshot)
+	release  func(engine.FixedView)
 	attempts []*attempt
-	pins     []*Pin // the finished snapshots, which backups may read; an unfinished one is in its attempt
-	// snapshotting lists the replicas that have a [snapshotAttempt].
+	pins     []*Pin // the finished pins, which backups may read; an unfinished one is in its attempt
+	// snapshotting lists the replicas that have a [readSnapshotAttempt].
 	snapshotting []*Replica
 }
 
-// NewWorker returns a Worker, which manages the backup snapshots of one store worker's shards. The Worker calls
-// "release" to free a snapshot. Freeing may wait for the engine, so "release" must hand that work to another
+// NewWorker returns a Worker, which manages the pins of one store worker's shards. The Worker calls
+// "release" to free a fixed view. Freeing may wait for the engine, so "release" must hand that work to another
 // goroutine.
-func (s *Service) NewWorker(release func(engine.Snapshot)) *Worker {
+func (s *Service) NewWorker(release func(engine.FixedView)) *Worker {
 	return &Worker{service: s, release: release}
 }
 
-// Step handles a router's request to take, renew or release a shard's backup snapshot. The argument r is nil if this
-// store has no replica of the shard. Snapshots that a former replica took may still exist in that case.
+// Step handles a router's request to take, renew or release a shard's pin. The argument r is nil if this
+// store has no replica of the shard. Pins that a former replica took may still exist in that case.
 func (w *Worker) Step(shard ident.ShardID, r *Replica, request Request, ask *kvpb.CutStepRequest) {
 	if ask.GetOwner() != 0 {
 		w.handleSnapshot(shard, r, request, ask)
@@ -98,21 +98,21 @@ func (w *Worker) mayContinue(shard ident.ShardID, a *attempt, at stage, request 
 }
 
 // Use looks up a pin in order to read it, and extends its lifetime. Use fails if no pin matches the given shard, owner,
-// cut ID and applied index. The owner of a cut is zero. The caller must release Pin.Snapshot.
+// cut ID and applied index. The owner of a cut is zero. The caller must release Pin.FixedView.
 func (w *Worker) Use(shard ident.ShardID, owner, cut, index uint64) (*Pin, *kvpb.ErrorDetail) {
 	if owner == 0 {
 		p, d := w.use(shard, cut, index)
 		if d == nil {
-			p.snapshot.Retain()
+			p.view.Retain()
 		}
 		return p, d
 	}
-	p := w.service.UseSnapshot(shard, owner, cut)
+	p := w.service.UseReadSnapshot(shard, owner, cut)
 	if p == nil {
 		return nil, w.service.noSnapshot(shard)
 	}
 	if p.index != index {
-		w.release(p.snapshot)
+		w.release(p.view)
 		return nil, w.service.noSnapshot(shard)
 	}
 	return p, nil
@@ -139,15 +139,15 @@ func (w *Worker) renew(shard ident.ShardID, cut uint64) *Pin {
 	return nil
 }
 
-// keep adds a shard's finished snapshot to w.pins, where a backup can find and read it.
+// keep adds a shard's finished pin to w.pins, where a backup can find and read it.
 func (w *Worker) keep(p *Pin, now uint64) {
 	p.untilMs = now + uint64(w.service.config.PinLifetime.Milliseconds())
 	w.pins = append(w.pins, p)
 	w.service.metrics.held.Inc()
 }
 
-// Tick ends the attempts that have timed out, and releases expired snapshots. If the disk is almost full, it releases
-// all backup snapshots (B5).
+// Tick ends the attempts that have timed out, and releases expired pins. If the disk is almost full, it releases
+// all pins (B5).
 func (w *Worker) Tick() {
 	w.tickSnapshots()
 	if len(w.attempts)+len(w.pins) == 0 {
@@ -169,22 +169,22 @@ func (w *Worker) Tick() {
 	}
 }
 
-// dropPins releases the finished backup snapshots that match, and returns their number. Reads in progress still
-// complete, because they hold their own reference to the snapshot.
+// dropPins releases the finished pins that match, and returns their number. Reads in progress still
+// complete, because they hold their own reference to the fixed view.
 func (w *Worker) dropPins(match func(*Pin) bool) (dropped int) {
 	w.pins = slices.DeleteFunc(w.pins, func(p *Pin) bool {
 		if !match(p) {
 			return false
 		}
 		dropped++
-		w.release(p.snapshot)
+		w.release(p.view)
 		return true
 	})
 	w.service.metrics.held.Sub(float64(dropped))
 	return dropped
 }
 
-// Close releases all backup snapshots, and cancels those that are being taken. It is called when the store stops.
+// Close releases all pins, and cancels those that are being taken. It is called when the store stops.
 func (w *Worker) Close() {
 	w.closeSnapshots()
 	for _, a := range slices.Clone(w.attempts) {

@@ -35,7 +35,7 @@ func newRig() *rig {
 		MaxWait: time.Second, MaxPause: time.Second, PinLifetime: time.Minute, Log: slog.New(slog.DiscardHandler),
 		Elapsed: func() uint64 { return x.nowMs }, DiskLow: func() bool { return x.diskLow }, DiskTight: func() bool { return x.diskLow },
 	})
-	x.Replica = s.NewWorker(func(engine.Snapshot) { x.snapshots-- }).NewReplica(1, &metapb.Shard{}, x, nil)
+	x.Replica = s.NewWorker(func(engine.FixedView) { x.snapshots-- }).NewReplica(1, &metapb.Shard{}, x, nil)
 	return x
 }
 

@@ -40,23 +40,23 @@ func exportMoment(t *testing.T, s *store) {
 	it.Close()
 }
 
-// snapshotMoment checks that a snapshot keeps its content while spaces are written, imported and dropped. A backup
-// relies on this, because shards may split or move while it holds a snapshot.
-func snapshotMoment(t *testing.T, s *store) {
+// fixedViewMoment checks that a fixed view keeps its content while spaces are written, imported and dropped. A backup
+// relies on this, because shards may split or move while it holds a fixed view.
+func fixedViewMoment(t *testing.T, s *store) {
 	sp := s.create(t)
 	s.write(t, sp, "a=1 b=2")
-	snapshot, err := s.engine.Snapshot(sp)
+	fixed, err := s.engine.FixedView(sp)
 	no(t, err, "take a snapshot")
-	defer snapshot.Release()
+	defer fixed.Release()
 	s.write(t, sp, "-a b=3 c=4")
-	equal(t, "the snapshot after writes", dump(t, snapshot), "a=1 b=2")
+	equal(t, "the snapshot after writes", dump(t, fixed), "a=1 b=2")
 	imported, err := s.begin(t, "x=1").Finish()
 	no(t, err, "import")
 	s.has(t, imported, "x=1")
 	s.drop(t, sp)
-	equal(t, "the snapshot after the drop", dump(t, snapshot), "a=1 b=2")
+	equal(t, "the snapshot after the drop", dump(t, fixed), "a=1 b=2")
 	for key, want := range map[string]string{"a": "1", "b": "2", "c": ""} {
-		if value, ok, err := snapshot.Get([]byte(key)); err != nil || ok != (want != "") || string(value) != want {
+		if value, ok, err := fixed.Get([]byte(key)); err != nil || ok != (want != "") || string(value) != want {
 			t.Errorf("the snapshot has %s=%q (found %t, error %v), want %q", key, value, ok, err, want)
 		}
 	}

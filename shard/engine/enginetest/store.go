@@ -90,8 +90,8 @@ func (s *store) has(t tester, sp engine.Space, want string) {
 	}
 }
 
-// dump returns all keys and values of a view or snapshot, in the form "a=1 b=2".
-func dump(t tester, v engine.Snapshot) string {
+// dump returns all keys and values of a view or fixed view, in the form "a=1 b=2".
+func dump(t tester, v engine.FixedView) string {
 	t.Helper()
 	it, err := v.Iterate(nil, nil)
 	no(t, err, "iterate")

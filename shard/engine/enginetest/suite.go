@@ -44,7 +44,7 @@ func Run(t *testing.T, empty func(t *testing.T) Opener) {
 		{"an iterator walks as the model does", iteratorModel},
 		{"an iterator reports its progress, and can be stopped", iteratorProgress},
 		{"an export is one moment of the whole space", exportMoment},
-		{"a snapshot keeps its moment", snapshotMoment},
+		{"a snapshot keeps its moment", fixedViewMoment},
 		{"an import makes a space at once", importWhole},
 		{"an import takes sorted keys only", importSorted},
 		{"an import that is given up leaves nothing", importAborted},

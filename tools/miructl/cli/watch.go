@@ -55,7 +55,7 @@ type watchScreen struct {
 	ctx      context.Context
 	interval time.Duration
 
-	seen          *snapshot
+	seen          *frame
 	shards        bool
 	width, height int // the size of the window, or 0 if it is not known
 	top           int // the scroll position: the index of the first visible line
@@ -83,7 +83,7 @@ func (s *watchScreen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		case "up", "k":
 			s.top--
 		}
-	case *snapshot:
+	case *frame:
 		s.seen = msg
 		return s, tea.Tick(s.interval, func(time.Time) tea.Msg { return watchTick{} })
 	case watchTick:
@@ -117,8 +117,8 @@ func (s *watchScreen) text() string {
 	return strings.Join(lines[s.top:s.top+room], "\n") + "\n" + keys
 }
 
-// snapshot is the cluster's status as `miructl watch` has fetched it for one refresh of the screen.
-type snapshot struct {
+// frame is the cluster's status as `miructl watch` has fetched it for one refresh of the screen.
+type frame struct {
 	at     time.Time
 	status *pdpb.ClusterStatusResponse
 	stores []*pdpb.StoreStatus
@@ -130,8 +130,8 @@ type snapshot struct {
 
 // look fetches the cluster's status for one refresh of `miructl watch`. It computes the traffic rates by comparing
 // with "before", the result of the previous call.
-func (e *env) look(ctx context.Context, before *snapshot) *snapshot {
-	s := &snapshot{at: time.Now()}
+func (e *env) look(ctx context.Context, before *frame) *frame {
+	s := &frame{at: time.Now()}
 	s.err = e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		stores, err := pd.ListStores(ctx)
 		if err != nil {
@@ -163,7 +163,7 @@ type watchView struct {
 	Operators operatorsView `json:"operators"`
 }
 
-func (s *snapshot) view() watchView {
+func (s *frame) view() watchView {
 	v := watchView{Cluster: viewCluster(s.status), Stores: []storeView{}, Shards: viewShards(s.shards).Shards, Operators: viewOperators(s.ops)}
 	for _, store := range s.stores {
 		v.Stores = append(v.Stores, viewStore(store))

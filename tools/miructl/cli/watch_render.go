@@ -16,7 +16,7 @@ import (
 
 // render formats the cluster's status as text for a window of the given width. A width of 0 means no limit. The
 // health issues come first, so that they are visible in a window with few lines.
-func (s *snapshot) render(shards bool, width int) string {
+func (s *frame) render(shards bool, width int) string {
 	if s.err != nil {
 		return wrap(fmt.Sprintf("%s  %v\n", s.at.Format(time.TimeOnly), s.err), width)
 	}
@@ -37,7 +37,7 @@ func (s *snapshot) render(shards bool, width int) string {
 
 // renderStores renders the table of stores. If the table is too wide, it first shortens the bars that show the
 // numbers of replicas, and then drops the addresses.
-func (s *snapshot) renderStores(stores []storeView, width int) string {
+func (s *frame) renderStores(stores []storeView, width int) string {
 	stores = slices.DeleteFunc(slices.Clone(stores), func(store storeView) bool {
 		return store.State == adminview.StateText(metapb.StoreState_STORE_STATE_REMOVED)
 	})
@@ -51,7 +51,7 @@ func (s *snapshot) renderStores(stores []storeView, width int) string {
 
 // storeTable renders the table of stores, with a bar chart of their replica counts. The second argument is the length
 // of the longest bar, in characters.
-func (s *snapshot) storeTable(stores []storeView, bar uint32, addresses bool) string {
+func (s *frame) storeTable(stores []storeView, bar uint32, addresses bool) string {
 	traffic := map[uint64]adminview.Traffic{}
 	for _, t := range s.hot.Stores {
 		traffic[t.ID] = t

@@ -14,7 +14,7 @@ import (
 
 func TestWatchShowsEverythingInASmallWindow(t *testing.T) {
 	long := strings.Repeat("a long explanation ", 10)
-	seen := &snapshot{
+	seen := &frame{
 		status: &pdpb.ClusterStatusResponse{Findings: []string{long + "ACTION"}},
 		ops:    &pdpb.ListOperatorsResponse{Running: []*pdpb.Operator{{Why: long + "REASON"}}},
 		stores: []*pdpb.StoreStatus{{Store: &metapb.Store{Id: 1, State: metapb.StoreState_STORE_STATE_REMOVED}}},
@@ -45,7 +45,7 @@ func TestWatchShowsEverythingInASmallWindow(t *testing.T) {
 			screen.Update(tea.KeyPressMsg{Code: tea.KeyDown})
 		}
 		shows("REASON")
-		screen.Update(&snapshot{err: errors.New(long + "REMEDY")})
+		screen.Update(&frame{err: errors.New(long + "REMEDY")})
 		shows("REMEDY")
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
-// Changes counts the keys that were created, written or deleted since a snapshot.
+// Changes counts the keys that were created, written or deleted since the dataset was read.
 type Changes struct {
 	Count    int64    `json:"count"`
 	Examples []string `json:"examples,omitempty"`
@@ -27,7 +27,7 @@ type Changes struct {
 // versions. To show progress, it counts the checked keys in "done".
 //
 // Expiry does not count as a change, because the data expires in the target Redis too.
-func (s *Snapshot) Changes(ctx context.Context, done *atomic.Int64) (found Changes, _ error) {
+func (s *Dataset) Changes(ctx context.Context, done *atomic.Int64) (found Changes, _ error) {
 	in := s.source.Namespace
 	next, stop := iter.Pull2(importer.ScanRanges(ctx, s.source.Cluster, in.Ranges(), client.Range{KeysOnly: true}))
 	defer stop()
@@ -64,7 +64,7 @@ func (s *Snapshot) Changes(ctx context.Context, done *atomic.Int64) (found Chang
 
 // hasChanged judges a key by its present version. The expiry of a field changes that too, so such a hash is judged by
 // the fields that have not expired.
-func (s *Snapshot) hasChanged(ctx context.Context, e entry, version uint64) (bool, error) {
+func (s *Dataset) hasChanged(ctx context.Context, e entry, version uint64) (bool, error) {
 	latest := time.Now().Add(clockTolerance)
 	switch {
 	case version == e.Version, version == 0 && passed(e.ExpiryMs, latest):
@@ -82,7 +82,7 @@ func (s *Snapshot) hasChanged(ctx context.Context, e entry, version uint64) (boo
 	return false, fmt.Errorf("read key %.80s: %w", kvtext.Escape(e.Key), err)
 }
 
-func (s *Snapshot) fieldsDiffer(ctx context.Context, e entry) (bool, error) {
+func (s *Dataset) fieldsDiffer(ctx context.Context, e entry) (bool, error) {
 	latest := time.Now().Add(clockTolerance)
 	had, has := bulk.Digest{}, bulk.Digest{Type: e.Type}
 	for p, err := range s.source.Cluster.Dump(ctx, e.Key, client.Source{NoTouch: true}) {

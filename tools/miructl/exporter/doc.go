@@ -1,6 +1,6 @@
 // Package exporter copies a namespace into a Redis or Valkey server, the target. Package etcdmove exports an etcd.
 //
-// An export first reads the whole namespace into temporary files, called a Snapshot. Any key that the target cannot
+// An export first reads the whole namespace into temporary files, called a Dataset. Any key that the target cannot
 // hold is thus known before the first write. Also, the cluster need not keep a consistent view of its shards open
 // while a slow target is written.
 //
@@ -14,7 +14,7 @@
 //	a limit; the names of temporary keys           limits.go
 //	which servers are refused; their errors        target.go
 //	how the cluster is read; what is left out      reader.go
-//	the temporary files                            snapshot.go
+//	the temporary files                            dataset.go
 //	batches, existing keys, interruptions          writer.go
 //	the commands that build a collection           commands.go
 //	libraries of functions                         libraries.go

@@ -82,34 +82,34 @@ func (r *Export) run(ctx context.Context, kv *client.Client, source Source, conn
 	if err != nil {
 		return nothingExported(ctx, err)
 	}
-	snapshot, err := r.read(ctx, kv, source, target)
+	dataset, err := r.read(ctx, kv, source, target)
 	if err != nil {
 		return nothingExported(ctx, err)
 	}
-	defer snapshot.Close()
-	if err := r.checkEmpty(ctx, target, snapshot); err != nil {
+	defer dataset.Close()
+	if err := r.checkEmpty(ctx, target, dataset); err != nil {
 		return nothingExported(ctx, err)
 	}
-	if snapshot.Keys == 0 && len(snapshot.Omitted)+len(snapshot.libraries) == 0 {
+	if dataset.Keys == 0 && len(dataset.Omitted)+len(dataset.libraries) == 0 {
 		r.Terminal.Warnf("there is nothing to copy: is --namespace given, and right?")
 	}
-	r.result.Summary, r.result.DryRun = snapshot.Summary, r.DryRun
-	r.result.Refused = len(snapshot.Omitted) > 0 && !r.AcceptOmissions
+	r.result.Summary, r.result.DryRun = dataset.Summary, r.DryRun
+	r.result.Refused = len(dataset.Omitted) > 0 && !r.AcceptOmissions
 	if r.result.Refused || r.DryRun {
 		return nil
 	}
 	r.result.Began = true
-	return r.copy(ctx, snapshot, target)
+	return r.copy(ctx, dataset, target)
 }
 
 func nothingExported(ctx context.Context, err error) error {
 	return fmt.Errorf("nothing was exported: %w", exit.CauseOfStop(ctx, err))
 }
 
-// read copies the namespace into a Snapshot, preferably from a cut. Creating the cut can fail, for example if the user
+// read copies the namespace into a Dataset, preferably from a cut. Creating the cut can fail, for example if the user
 // has access to only one namespace. The export then reads the live keys, and is consistent only if clients have stopped
 // writing.
-func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (snapshot *Snapshot, err error) {
+func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (dataset *Dataset, err error) {
 	bulk.WarnIfTempDirIsInMemory(r.Terminal.Warnf)
 	step := "reading the keys, without a consistent snapshot"
 	if cut, err := kv.CreateCut(ctx); err == nil {
@@ -122,36 +122,36 @@ func (r *Export) read(ctx context.Context, kv *client.Client, source Source, tar
 		var seen atomic.Int64
 		finish := r.Terminal.BeginStep(step, -1, seen.Load)
 		defer finish()
-		snapshot, err = Take(ctx, source, target, list, &seen)
+		dataset, err = Take(ctx, source, target, list, &seen)
 		return err
 	})
-	return snapshot, err
+	return dataset, err
 }
 
-func (r *Export) checkEmpty(ctx context.Context, target *Target, snapshot *Snapshot) error {
+func (r *Export) checkEmpty(ctx context.Context, target *Target, dataset *Dataset) error {
 	if r.Merge || r.Overwrite {
 		return nil
 	}
-	err := target.CheckEmpty(ctx, snapshot)
+	err := target.CheckEmpty(ctx, dataset)
 	if errors.Is(err, ErrNotEmpty) {
 		return exit.Negative(fmt.Errorf("%w; --merge keeps existing keys, --overwrite replaces them", err))
 	}
 	if err != nil {
 		return err
 	}
-	err = target.CheckLibraries(ctx, snapshot)
+	err = target.CheckLibraries(ctx, dataset)
 	if errors.Is(err, ErrOtherLibraries) {
 		return exit.Negative(err)
 	}
 	return err
 }
 
-// copy writes the snapshot to the target, and then looks for keys that have changed in the cluster since the
-// snapshot.
-func (r *Export) copy(ctx context.Context, snapshot *Snapshot, target *Target) (err error) {
+// copy writes the dataset to the target, and then looks for keys that have changed in the cluster since the
+// dataset was read.
+func (r *Export) copy(ctx context.Context, dataset *Dataset, target *Target) (err error) {
 	var written, checked atomic.Int64
-	finish := r.Terminal.BeginStep("writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys+snapshot.Elements, written.Load)
-	r.result.Outcome, err = target.Write(ctx, snapshot, r.Overwrite, &written)
+	finish := r.Terminal.BeginStep("writing "+plural.Of(dataset.Keys, "key"), dataset.Keys+dataset.Elements, written.Load)
+	r.result.Outcome, err = target.Write(ctx, dataset, r.Overwrite, &written)
 	finish()
 	if err != nil {
 		return fmt.Errorf("stopped after %s: %w\n%s", plural.Of(r.result.Written, "key"), exit.CauseOfStop(ctx, err), r.ResumeText(err))
@@ -165,8 +165,8 @@ func (r *Export) copy(ctx context.Context, snapshot *Snapshot, target *Target) (
 		r.Terminal.Warnf("the target keeps %s of functions that the namespace lacks: `miructl import compare` names them, and FUNCTION DELETE removes one",
 			plural.Choose(surplus, "library", "libraries"))
 	}
-	finish = r.Terminal.BeginStep("looking for keys that have changed meanwhile", snapshot.Keys, checked.Load)
-	r.result.Changed, err = snapshot.Changes(ctx, &checked)
+	finish = r.Terminal.BeginStep("looking for keys that have changed meanwhile", dataset.Keys, checked.Load)
+	r.result.Changed, err = dataset.Changes(ctx, &checked)
 	finish()
 	if err != nil {
 		return exit.PartlyDone(fmt.Errorf("wrote %s, but cannot tell whether any changed meanwhile: %w\nCheck with `miructl import compare`.",

@@ -77,18 +77,18 @@ func (s *scene) addLongList() {
 	s.do(s.cluster.Redis, "rpush list"+strings.Repeat(" "+strings.Repeat("v", 500), longList))
 }
 
-func (s *scene) take() (_ *Snapshot, omitted string) {
+func (s *scene) take() (_ *Dataset, omitted string) {
 	s.Helper()
 	var list strings.Builder
-	snapshot, err := Take(s.Context(), s.source, s.target, &list, new(atomic.Int64))
+	dataset, err := Take(s.Context(), s.source, s.target, &list, new(atomic.Int64))
 	s.check(err)
-	s.Cleanup(snapshot.Close)
-	return snapshot, list.String()
+	s.Cleanup(dataset.Close)
+	return dataset, list.String()
 }
 
-func (s *scene) write(snapshot *Snapshot, overwrite bool) Outcome {
+func (s *scene) write(dataset *Dataset, overwrite bool) Outcome {
 	s.Helper()
-	outcome, err := s.target.Write(s.Context(), snapshot, overwrite, new(atomic.Int64))
+	outcome, err := s.target.Write(s.Context(), dataset, overwrite, new(atomic.Int64))
 	s.check(err)
 	return outcome
 }
@@ -98,15 +98,15 @@ func TestExistingKeysAreReplacedOnlyOnRequest(t *testing.T) {
 	s.addLongList()
 	s.do(s.cluster.Redis, "mset new 1 string ours", "sadd set ours")
 	s.do(s.redis, "mset string theirs list theirs other theirs", "sadd set theirs", "expire set 3600")
-	snapshot, _ := s.take()
-	s.equal(errors.Is(s.target.CheckEmpty(t.Context(), snapshot), ErrNotEmpty), true)
+	dataset, _ := s.take()
+	s.equal(errors.Is(s.target.CheckEmpty(t.Context(), dataset), ErrNotEmpty), true)
 
-	s.equal(s.write(snapshot, false), Outcome{Written: 1, Kept: 3})
+	s.equal(s.write(dataset, false), Outcome{Written: 1, Kept: 3})
 	s.equal(s.do(s.redis, "mget string list"), "[theirs theirs]")
 	s.equal(s.do(s.redis, "smembers set"), "[theirs]")
 	s.equal(s.do(s.redis, "dbsize"), 5)
 
-	s.equal(s.write(snapshot, true), Outcome{Written: 4})
+	s.equal(s.write(dataset, true), Outcome{Written: 4})
 	s.equal(s.do(s.redis, "mget string other"), "[ours theirs]")
 	s.equal(s.do(s.redis, "smembers set"), "[ours]")
 	s.equal(s.do(s.redis, "ttl set"), -1)
@@ -139,7 +139,7 @@ func TestADisturbedExportShowsNoPartOfAKeyAndCanBeRepeated(t *testing.T) {
 		t.Run(c.says, func(t *testing.T) {
 			s := newScene(t)
 			s.addLongList()
-			snapshot, _ := s.take()
+			dataset, _ := s.take()
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			disturb := cancel
@@ -151,14 +151,14 @@ func TestADisturbedExportShowsNoPartOfAKeyAndCanBeRepeated(t *testing.T) {
 				if done.Load() > longList/2 {
 					disturb()
 				}
-			}}, snapshot, false, &done)
+			}}, dataset, false, &done)
 			if !strings.Contains(fmt.Sprint(err), c.says) {
 				t.Fatalf("the export ended with %v", err)
 			}
 			s.equal(s.do(s.redis, "config set maxmemory 0", "dbsize"), c.left)
-			s.check(s.target.CheckEmpty(t.Context(), snapshot))
+			s.check(s.target.CheckEmpty(t.Context(), dataset))
 
-			s.equal(s.write(snapshot, false), Outcome{Written: 1})
+			s.equal(s.write(dataset, false), Outcome{Written: 1})
 			s.equal(s.do(s.redis, "keys *"), "[list]")
 			s.equal(s.do(s.redis, "llen list"), longList)
 		})
@@ -170,8 +170,8 @@ func TestAnExportStopsBeforeTheTargetEvicts(t *testing.T) {
 	for i := range 40 {
 		s.do(s.cluster.Redis, fmt.Sprintf("setrange page%d 200000 x", i))
 	}
-	snapshot, _ := s.take()
-	outcome, err := s.target.Write(t.Context(), snapshot, false, new(atomic.Int64))
+	dataset, _ := s.take()
+	outcome, err := s.target.Write(t.Context(), dataset, false, new(atomic.Int64))
 	if !strings.Contains(fmt.Sprint(err), "would evict") || outcome.Written == 0 {
 		t.Fatalf("%+v, %v", outcome, err)
 	}
@@ -186,12 +186,12 @@ func TestWhatTheTargetCannotHoldIsNamedAndLeftOut(t *testing.T) {
 	s.check(err)
 	_, err = s.cluster.Load(t.Context(), []byte("half"), client.Piece{Type: client.TypeList, Elements: []client.Element{{[]byte("v")}}})
 	s.check(err)
-	snapshot, omitted := s.take()
+	dataset, omitted := s.take()
 	s.equal(omitted, "key beyond the target's setting `databases` in database 2\tfar\n"+
 		"temporary key of an export\t"+ownerKey+"\n"+
 		"hash with expiring fields (needs Redis 7.4 or Valkey 9)\tcodes\n"+
 		"collection that a restore or an import has loaded only in part\thalf\n")
-	s.equal(s.write(snapshot, false), Outcome{Written: 1})
+	s.equal(s.write(dataset, false), Outcome{Written: 1})
 	s.equal(s.do(s.redis, "keys *"), "[plain]")
 }
 
@@ -223,8 +223,8 @@ func TestACollectionThatIsWrittenWhileItIsReadIsReadAgain(t *testing.T) {
 
 	for _, step := range [][2]string{{"lpush list newest", "lindex list 0"}, {"set list newest", "get list"}} {
 		s.source.Cluster = busyCluster{s.cluster, sync.OnceFunc(func() { s.do(s.cluster.Redis, step[0]) })}
-		snapshot, _ := s.take()
-		s.write(snapshot, true)
+		dataset, _ := s.take()
+		s.write(dataset, true)
 		s.equal(s.do(s.redis, step[1]), "newest")
 	}
 }
@@ -255,8 +255,8 @@ func TestFieldsMayExpireWhileTheirHashIsWritten(t *testing.T) {
 	fullPiece := strings.Repeat("v", 1<<20)
 	s.do(s.cluster.Redis, "hset gone f "+fullPiece, "hset stays f "+fullPiece+" last 1", "expireat stays 9000000000")
 	s.source.Cluster = agedCluster{s.cluster}
-	snapshot, _ := s.take()
-	s.equal(s.write(snapshot, false), Outcome{Written: 1, ExpiredSince: 1})
+	dataset, _ := s.take()
+	s.equal(s.write(dataset, false), Outcome{Written: 1, ExpiredSince: 1})
 	s.equal(s.do(s.redis, "hkeys stays"), "[last]")
 	s.equal(s.do(s.redis, "expiretime stays"), "9000000000")
 }
@@ -264,9 +264,9 @@ func TestFieldsMayExpireWhileTheirHashIsWritten(t *testing.T) {
 func TestKeysThatChangeAfterTheyWereReadAreCounted(t *testing.T) {
 	s := newScene(t)
 	s.do(s.cluster.Redis, "mset deleted 1 same 1", "sadd grown a", "set brief 1 px 3000")
-	snapshot, _ := s.take()
+	dataset, _ := s.take()
 	s.do(s.cluster.Redis, "mset added 1 zoo 1", "del deleted brief", "sadd grown b")
-	found, err := snapshot.Changes(t.Context(), new(atomic.Int64))
+	found, err := dataset.Changes(t.Context(), new(atomic.Int64))
 	s.check(err)
 	s.equal(found, Changes{4, []string{"added in database 0", "deleted in database 0", "grown in database 0"}})
 }
@@ -277,9 +277,9 @@ func TestAHashWithAnExpiringFieldIsJudgedByItsOtherFields(t *testing.T) {
 		s.do(s.cluster.Redis, "hset "+key+" brief 1 last 1", "hexpire "+key+" 4 fields 1 brief")
 	}
 	s.do(s.cluster.Redis, "hset emptied brief 1", "hexpire emptied 4 fields 1 brief")
-	snapshot, _ := s.take()
+	dataset, _ := s.take()
 	s.do(s.cluster.Redis, "hset changed last 2", "del deleted emptied", "hdel same brief")
-	found, err := snapshot.Changes(t.Context(), new(atomic.Int64))
+	found, err := dataset.Changes(t.Context(), new(atomic.Int64))
 	s.check(err)
 	s.equal(found, Changes{2, []string{"changed in database 0", "deleted in database 0"}})
 }

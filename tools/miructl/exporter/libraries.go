@@ -27,9 +27,9 @@ func (r *reader) addLibraries(value []byte) (omitted string) {
 	return ""
 }
 
-// CheckLibraries fails with ErrOtherLibraries if the target has another version of one of the snapshot's libraries.
+// CheckLibraries fails with ErrOtherLibraries if the target has another version of one of the dataset's libraries.
 // FLUSHALL keeps libraries, so that is common in a server that the application has used before.
-func (t *Target) CheckLibraries(ctx context.Context, s *Snapshot) error {
+func (t *Target) CheckLibraries(ctx context.Context, s *Dataset) error {
 	if len(s.libraries) == 0 {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (w *writer) writeLibraries(ctx context.Context) error {
 	return w.noteOtherLibraries(ctx)
 }
 
-// noteOtherLibraries records how the target's libraries still differ from the snapshot's.
+// noteOtherLibraries records how the target's libraries still differ from the dataset's.
 func (w *writer) noteOtherLibraries(ctx context.Context) error {
 	info, err := readInfo(ctx, w.conn)
 	w.SurplusLibraries = max(0, info.number("number_of_libraries")-int64(len(w.from.libraries)))

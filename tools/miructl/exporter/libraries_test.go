@@ -31,16 +31,16 @@ func TestLibrariesAreExportedAndReplacedOnlyOnRequest(t *testing.T) {
 	}
 	store(library("a", "ours"), library("b", "ours"))
 	s.check(s.redis.FunctionLoad(t.Context(), string(library("a", "theirs"))).Err())
-	snapshot, omitted := s.take()
+	dataset, omitted := s.take()
 	s.equal(omitted, "")
 
-	s.equal(s.write(snapshot, false), Outcome{WrittenLibraries: 1, KeptLibraries: 1, DifferentLibraries: []string{"a"}})
+	s.equal(s.write(dataset, false), Outcome{WrittenLibraries: 1, KeptLibraries: 1, DifferentLibraries: []string{"a"}})
 	s.equal([]any{s.do(s.redis, "fcall a 0"), s.do(s.redis, "fcall b 0"), s.do(s.redis, "dbsize")}, "[theirs ours 0]")
-	s.equal(s.write(snapshot, true), Outcome{WrittenLibraries: 2})
+	s.equal(s.write(dataset, true), Outcome{WrittenLibraries: 2})
 	s.equal(s.do(s.redis, "fcall a 0"), "ours")
 
 	store(library("a", "newer"))
-	changes, err := snapshot.Changes(t.Context(), new(atomic.Int64))
+	changes, err := dataset.Changes(t.Context(), new(atomic.Int64))
 	s.check(err)
 	s.equal(changes.Examples, "[the libraries of functions]")
 }

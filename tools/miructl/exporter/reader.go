@@ -32,7 +32,7 @@ type Source struct {
 
 type reader struct {
 	Source
-	to      *Snapshot
+	to      *Dataset
 	target  *Target
 	index   *gob.Encoder
 	omitted importer.Omissions
@@ -40,11 +40,11 @@ type reader struct {
 	seen    *atomic.Int64
 }
 
-// Take reads a namespace into a Snapshot, which the caller must close. For each key that the target Redis cannot
+// Take reads a namespace into a Dataset, which the caller must close. For each key that the target Redis cannot
 // hold, it writes a line "reason<TAB>name" to "list". The counter "seen" shows the progress, in keys and collection
 // elements.
-func Take(ctx context.Context, from Source, target *Target, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
-	s, err := newSnapshot(from)
+func Take(ctx context.Context, from Source, target *Target, list io.Writer, seen *atomic.Int64) (*Dataset, error) {
+	s, err := newDataset(from)
 	if err != nil {
 		return nil, err
 	}

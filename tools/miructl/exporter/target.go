@@ -69,7 +69,7 @@ func countDatabases(ctx context.Context, conn *redis.Conn) (int, error) {
 }
 
 // CheckEmpty fails with ErrNotEmpty if the export would write to a database of the target that already has keys.
-func (t *Target) CheckEmpty(ctx context.Context, s *Snapshot) error {
+func (t *Target) CheckEmpty(ctx context.Context, s *Dataset) error {
 	return t.withConn(func(conn *redis.Conn) error {
 		for _, d := range s.Databases {
 			if err := conn.Select(ctx, d.Database).Err(); err != nil {
@@ -145,7 +145,7 @@ func (i serverInfo) number(field string) int64 {
 func (i serverInfo) checkKind() error {
 	switch {
 	// Refuse a Miruvor server as the target, because it may be the source cluster itself. The export would then
-	// overwrite writes made since the snapshot.
+	// overwrite writes made since the dataset was read.
 	case i["miruvor_version"] != "":
 		return errors.New("it is a router of Miruvor: name a Redis server, or copy between clusters with `miructl backup`")
 	case cmp.Or(i["redis_mode"], i["server_mode"]) == "sentinel":

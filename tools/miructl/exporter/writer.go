@@ -32,7 +32,7 @@ type Outcome struct {
 	SurplusLibraries int64 `json:"surplus_libraries,omitempty"`
 }
 
-// writer sends a snapshot to the target Redis in batches. Each key appears there whole or not at all. A batch has
+// writer sends a dataset to the target Redis in batches. Each key appears there whole or not at all. A batch has
 // three steps:
 //
 //  1. Add elements to collections, which have temporary names. A large collection needs many batches.
@@ -45,7 +45,7 @@ type Outcome struct {
 // FLUSHDB would delete the marker. Another export would overwrite the marker before it deletes temporary keys.
 type writer struct {
 	Outcome
-	from      *Snapshot
+	from      *Dataset
 	conn      *redis.Conn
 	overwrite bool
 	done      *atomic.Int64
@@ -75,9 +75,9 @@ type readyKey struct {
 	temporary string // A collection is written under this temporary name, and is renamed once it is complete.
 }
 
-// Write writes a snapshot to the target Redis. To show progress, it adds the processed keys and collection elements
+// Write writes a dataset to the target Redis. To show progress, it adds the processed keys and collection elements
 // to the counter "done". The returned counts are valid even after an error.
-func (t *Target) Write(ctx context.Context, s *Snapshot, overwrite bool, done *atomic.Int64) (Outcome, error) {
+func (t *Target) Write(ctx context.Context, s *Dataset, overwrite bool, done *atomic.Int64) (Outcome, error) {
 	w := &writer{from: s, overwrite: overwrite, done: done, prefix: temporaryPrefix + rand.Text()[:12] + ":", database: noDatabase}
 	err := t.withConn(func(conn *redis.Conn) error {
 		w.conn, w.building = conn, conn.Pipeline()

@@ -61,7 +61,7 @@ func (r *Redis) mayHaveFieldExpiries() bool {
 }
 
 // digestAfter returns the collection's digest, leaving out the hash fields that expire by the given time.
-func (c spooled) digestAfter(s *Snapshot, at time.Time) (d bulk.Digest, err error) {
+func (c spooled) digestAfter(s *Dataset, at time.Time) (d bulk.Digest, err error) {
 	if !c.FieldsExpire {
 		return c.Digest, nil
 	}

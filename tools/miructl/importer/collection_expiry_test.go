@@ -48,7 +48,7 @@ func importExpiringFields(t *testing.T, source *redis.Client) {
 	}
 
 	differences := func() []bulk.Difference {
-		return check[[]bulk.Difference](t)(target.Compare(t.Context(), got.Snapshot, new(Progress)))
+		return check[[]bulk.Difference](t)(target.Compare(t.Context(), got.Dataset, new(Progress)))
 	}
 	do(to.Redis, "hdel large 2", "hdel small 2", "del brief")
 	if found := differences(); len(found) > 0 {

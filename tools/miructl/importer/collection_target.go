@@ -26,12 +26,12 @@ const (
 	batchCollections = 64
 )
 
-// eachBatch divides collections of the snapshot into batches, and runs the callback on the batches concurrently.
+// eachBatch divides collections of the dataset into batches, and runs the callback on the batches concurrently.
 // "small" selects either the small collections or the large ones. Each large collection is a batch of its own.
 //
 // After an error, eachBatch starts no further batch. It does not cancel running calls, because the outcomes of
 // their writes would then be unknown.
-func (t Target) eachBatch(ctx context.Context, s *Snapshot, small bool, do func([]spooled) error) error {
+func (t Target) eachBatch(ctx context.Context, s *Dataset, small bool, do func([]spooled) error) error {
 	inflight, size := max(1, t.Options.Inflight), 1
 	if small {
 		size = min(inflight, batchCollections)
@@ -66,10 +66,10 @@ func (t Target) eachBatch(ctx context.Context, s *Snapshot, small bool, do func(
 	return group.Wait()
 }
 
-// collectionWriter writes the collections of a snapshot, and counts their outcomes.
+// collectionWriter writes the collections of a dataset, and counts their outcomes.
 type collectionWriter struct {
 	Target
-	from *Snapshot
+	from *Dataset
 	done *Progress
 
 	kept, unknown atomic.Int64
@@ -82,7 +82,7 @@ type collectionWriter struct {
 
 // writeCollections writes all collections, and returns how many already existed and were kept. Its error is a
 // *bulk.Stopped.
-func (t Target) writeCollections(ctx context.Context, s *Snapshot, done *Progress) (int64, error) {
+func (t Target) writeCollections(ctx context.Context, s *Dataset, done *Progress) (int64, error) {
 	w := &collectionWriter{Target: t, from: s, done: done, seed: maphash.MakeSeed()}
 	err := t.eachBatch(ctx, s, true, func(batch []spooled) error { return w.writeSmall(ctx, batch) })
 	if err == nil {
@@ -141,7 +141,7 @@ func (w *collectionWriter) count(load *bulk.CollectionLoad) {
 	}
 }
 
-func loadPieces(ctx context.Context, s *Snapshot, c spooled, load *bulk.CollectionLoad, done *Progress) error {
+func loadPieces(ctx context.Context, s *Dataset, c spooled, load *bulk.CollectionLoad, done *Progress) error {
 	for p, err := range c.pieces(s) {
 		if err != nil {
 			return temporaryFileError(err)
@@ -158,14 +158,14 @@ func loadPieces(ctx context.Context, s *Snapshot, c spooled, load *bulk.Collecti
 // checksum of the same collection in the import's source.
 type comparison struct {
 	Target
-	from *Snapshot
+	from *Dataset
 	done *Progress
 
 	mu    sync.Mutex
 	found []bulk.Difference
 }
 
-func (t Target) compareCollections(ctx context.Context, s *Snapshot, done *Progress) ([]bulk.Difference, error) {
+func (t Target) compareCollections(ctx context.Context, s *Dataset, done *Progress) ([]bulk.Difference, error) {
 	x := &comparison{Target: t, from: s, done: done}
 	err := t.eachBatch(ctx, s, true, func(batch []spooled) error { return x.compareSmall(ctx, batch) })
 	if err == nil {

@@ -43,8 +43,8 @@ func argsOf(command string) (args []any) {
 func importInto(t *testing.T, target Target, from taken) (kept int64, found []bulk.Difference) {
 	t.Helper()
 	var written, compared Progress
-	kept = check[int64](t)(target.Write(t.Context(), from.Snapshot, &written))
-	found = check[[]bulk.Difference](t)(target.Compare(t.Context(), from.Snapshot, &compared))
+	kept = check[int64](t)(target.Write(t.Context(), from.Dataset, &written))
+	found = check[[]bulk.Difference](t)(target.Compare(t.Context(), from.Dataset, &compared))
 	if all := from.Keys + from.Elements; written.Done() != all || (len(found) == 0 && compared.Done() != all) {
 		t.Errorf("the progress ends at %d and %d of %d", written.Done(), compared.Done(), all)
 	}
@@ -167,7 +167,7 @@ func TestNoBatchStartsAfterAnError(t *testing.T) {
 	got := take(t, NewRedis(s.plain, Database{}), "")
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		started, refused := 0, errors.New("refused")
-		err := Target{}.eachBatch(t.Context(), got.Snapshot, true, func([]spooled) error {
+		err := Target{}.eachBatch(t.Context(), got.Dataset, true, func([]spooled) error {
 			started++
 			synctest.Wait() // until the next batch waits for its turn
 			return refused

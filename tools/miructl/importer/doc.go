@@ -1,8 +1,8 @@
 // Package importer copies the keys of a Redis server, an RDB file or an etcd cluster into Miruvor.
 //
-// An import first reads the whole source into temporary files, called a Snapshot. Corrupt or unsupported data is thus
+// An import first reads the whole source into temporary files, called a Dataset. Corrupt or unsupported data is thus
 // found before the first write, and etcd need not keep an old revision while a slow cluster is written. Package bulk
-// then writes the snapshot to the cluster, and reads the keys back to verify them.
+// then writes the dataset to the cluster, and reads the keys back to verify them.
 //
 // An omission is an item that is left out because the cluster cannot hold it, such as an oversized value or a key of
 // a Redis module.
@@ -19,9 +19,9 @@
 //	libraries of functions; absent commands      redis_libraries.go; redis_commands.go
 //	a file that only a server can read           rdb_server.go
 //	how collections are read from Redis          redis_collections.go, redis_streams.go
-//	their limits; their writing and comparison   collection_snapshot.go; collection_target.go
+//	their limits; their writing and comparison   collection_dataset.go; collection_target.go
 //	how a source is reached                      source.go
-//	what is left out, and its list               snapshot.go, omissions.go
+//	what is left out, and its list               dataset.go, omissions.go
 //	existing keys, the comparison                target.go
 //	the comparison of another tool's copy        mirror.go, mirror_page.go, mirror_libraries.go
 //	the steps of import compare; its key list    mirror_check.go; mirror_list.go

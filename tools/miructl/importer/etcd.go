@@ -40,7 +40,7 @@ func (e *Etcd) Close() {
 
 // Read implements Source. A key with a lease gets an expiry time: the time at which the lease would end without a
 // renewal.
-func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error) {
+func (e *Etcd) Read(ctx context.Context, prefix string, to *Dataset) (err error) {
 	if err := e.Connect(ctx); err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (e *Etcd) get(ctx context.Context, key string, options ...clientv3.OpOption
 	return e.client.Get(ctx, key, options...)
 }
 
-func (e *Etcd) add(ctx context.Context, kv *mvccpb.KeyValue, to *Snapshot) error {
+func (e *Etcd) add(ctx context.Context, kv *mvccpb.KeyValue, to *Dataset) error {
 	if kv.Lease == 0 {
 		return to.add(entry{Key: kv.Key, Value: kv.Value})
 	}

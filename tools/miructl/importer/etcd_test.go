@@ -94,12 +94,12 @@ func TestEtcdIsReadAtOneRevision(t *testing.T) {
 	ctx, ok := t.Context(), check[any](t)
 	// The first page has an omission that exceeds the list's buffer, which lets the test act between pages.
 	ok(admin.Put(ctx, strings.Repeat("a", 2*command.MaxKey), "1"))
-	read := func(list io.Writer) (*Snapshot, error) {
+	read := func(list io.Writer) (*Dataset, error) {
 		source := NewEtcd(c)
 		defer source.Close()
 		return Take(ctx, source, "", list, new(atomic.Int64))
 	}
-	s := check[*Snapshot](t)(read(onWrite(func() { ok(admin.Delete(ctx, "k/5", clientv3.WithPrefix())) })))
+	s := check[*Dataset](t)(read(onWrite(func() { ok(admin.Delete(ctx, "k/5", clientv3.WithPrefix())) })))
 	defer s.Close()
 	if s.Keys != 100 {
 		t.Errorf("%d keys: a later deletion was seen", s.Keys)

@@ -123,53 +123,53 @@ func (r *Import) run(ctx context.Context, kv *client.Client, source Source) erro
 		return err
 	}
 	bulk.WarnIfTempDirIsInMemory(r.Terminal.Warnf)
-	snapshot, err := r.read(ctx, source)
+	dataset, err := r.read(ctx, source)
 	if err != nil {
 		return err
 	}
-	defer snapshot.Close()
-	if err := r.checkTarget(ctx, target, snapshot); err != nil {
+	defer dataset.Close()
+	if err := r.checkTarget(ctx, target, dataset); err != nil {
 		return err
 	}
-	if err := r.checkLibraries(ctx, target, snapshot); err != nil {
+	if err := r.checkLibraries(ctx, target, dataset); err != nil {
 		return err
 	}
-	r.warnIfEmpty(snapshot)
-	for _, warning := range snapshot.warnings {
+	r.warnIfEmpty(dataset)
+	for _, warning := range dataset.warnings {
 		r.Terminal.Warnf("%s", warning)
 	}
-	r.result = Result{Summary: snapshot.Summary, Refused: len(snapshot.Omitted) > 0 && !r.AcceptOmissions}
+	r.result = Result{Summary: dataset.Summary, Refused: len(dataset.Omitted) > 0 && !r.AcceptOmissions}
 	if r.result.Refused || r.DryRun {
 		return nil
 	}
 	r.result.Began = true
-	if err := r.copy(ctx, snapshot, target); err != nil {
+	if err := r.copy(ctx, dataset, target); err != nil {
 		return err
 	}
 	r.warnIfChanged(ctx, source)
 	return nil
 }
 
-// checkTarget fails if the cluster cannot hold the snapshot's collections. Without --merge or --overwrite, it also
+// checkTarget fails if the cluster cannot hold the dataset's collections. Without --merge or --overwrite, it also
 // fails if a destination database already has keys under the imported prefix.
-func (r *Import) checkTarget(ctx context.Context, target Target, snapshot *Snapshot) error {
-	for _, d := range snapshot.Databases {
+func (r *Import) checkTarget(ctx context.Context, target Target, dataset *Dataset) error {
+	for _, d := range dataset.Databases {
 		if err := r.checkEmpty(ctx, target, r.Into.Namespace.Database(d.Database)); err != nil {
 			return err
 		}
 	}
-	if snapshot.Collections > 0 && r.isBelow(ctx, level.Collections) {
+	if dataset.Collections > 0 && r.isBelow(ctx, level.Collections) {
 		return exit.Refusal(fmt.Errorf("nothing was written: collections need feature level %d; upgrade the cluster, and see miructl cluster level",
 			level.Collections))
 	}
 	return nil
 }
 
-func (r *Import) warnIfEmpty(snapshot *Snapshot) {
+func (r *Import) warnIfEmpty(dataset *Dataset) {
 	switch {
-	case snapshot.Keys > 0 || len(snapshot.Omitted) > 0:
-	case len(snapshot.Ignored) > 0:
-		r.Terminal.Warnf("there is nothing to copy, but the databases %v have keys: leave out --db to copy all", snapshot.Ignored)
+	case dataset.Keys > 0 || len(dataset.Omitted) > 0:
+	case len(dataset.Ignored) > 0:
+		r.Terminal.Warnf("there is nothing to copy, but the databases %v have keys: leave out --db to copy all", dataset.Ignored)
 	default:
 		r.Terminal.Warnf("there is nothing to copy: the source is empty, or no key has --prefix")
 	}
@@ -187,12 +187,12 @@ func (r *Import) checkEmpty(ctx context.Context, target Target, in keyspace.Keys
 		kvtext.Shorten(kvtext.Escape(key))))
 }
 
-func (r *Import) read(ctx context.Context, source Source) (*Snapshot, error) {
-	snapshot, err := r.take(ctx, source)
+func (r *Import) read(ctx context.Context, source Source) (*Dataset, error) {
+	dataset, err := r.take(ctx, source)
 	if file, ok := source.(*RDB); ok && errors.As(err, new(rdb.UndecodableError)) {
 		cause := err
 		r.Terminal.Notef("miructl cannot decode the file, and tries %s, which needs memory for all its data", file.Server)
-		if snapshot, err = r.take(ctx, rdbServer{file, r.Options.Timeout}); err != nil {
+		if dataset, err = r.take(ctx, rdbServer{file, r.Options.Timeout}); err != nil {
 			err = errors.Join(cause, err)
 		}
 	}
@@ -202,10 +202,10 @@ func (r *Import) read(ctx context.Context, source Source) (*Snapshot, error) {
 	if errors.Is(err, ErrUnreachable) {
 		err = exit.Unreachable(err)
 	}
-	return snapshot, err
+	return dataset, err
 }
 
-func (r *Import) take(ctx context.Context, source Source) (snapshot *Snapshot, err error) {
+func (r *Import) take(ctx context.Context, source Source) (dataset *Dataset, err error) {
 	err = r.WithOmissionsFile(func(list io.Writer) error {
 		if err := r.stage(ctx, source); err != nil {
 			return err
@@ -213,10 +213,10 @@ func (r *Import) take(ctx context.Context, source Source) (snapshot *Snapshot, e
 		var seen atomic.Int64
 		finish := r.beginReading(source, &seen)
 		defer finish()
-		snapshot, err = Take(ctx, source, r.Prefix, list, &seen)
+		dataset, err = Take(ctx, source, r.Prefix, list, &seen)
 		return err
 	})
-	return snapshot, err
+	return dataset, err
 }
 
 // stage shows the progress while a pipe or a gzipped file is copied to a plain file.
@@ -241,18 +241,18 @@ func (r *Import) beginReading(source Source, seen *atomic.Int64) (finish func())
 	return r.Terminal.BeginStep(step, -1, seen.Load)
 }
 
-// copy writes the snapshot to the cluster, and then compares the two.
-func (r *Import) copy(ctx context.Context, snapshot *Snapshot, target Target) error {
+// copy writes the dataset to the cluster, and then compares the two.
+func (r *Import) copy(ctx context.Context, dataset *Dataset, target Target) error {
 	var written, compared Progress
-	finish := r.Terminal.BeginStep("writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys+snapshot.Elements, written.Done)
-	kept, err := target.Write(ctx, snapshot, &written)
+	finish := r.Terminal.BeginStep("writing "+plural.Of(dataset.Keys, "key"), dataset.Keys+dataset.Elements, written.Done)
+	kept, err := target.Write(ctx, dataset, &written)
 	finish()
 	r.result.Written, r.result.Kept, r.result.ExpiredSince = written.Records.Load()-kept, kept, written.Expired.Load()
 	if stopped, ok := errors.AsType[*bulk.Stopped](err); ok {
 		return r.explainStop(exit.CauseOfStop(ctx, err), int64(stopped.Unknown))
 	}
-	finish = r.Terminal.BeginStep("comparing", snapshot.Keys+snapshot.Elements, compared.Done)
-	found, err := target.Compare(ctx, snapshot, &compared)
+	finish = r.Terminal.BeginStep("comparing", dataset.Keys+dataset.Elements, compared.Done)
+	found, err := target.Compare(ctx, dataset, &compared)
 	finish()
 	if errors.Is(err, bulk.ErrTooManyDifferences) {
 		err = exit.Negative(err)

@@ -41,7 +41,7 @@ type mirrorDatabase struct {
 
 // page is the result of reading a batch of keys from Redis, in order to compare them with the cluster.
 type page struct {
-	*Snapshot
+	*Dataset
 	absent      []string   // the requested keys that do not exist in Redis
 	uncarriable []Mismatch // the keys that the cluster cannot hold
 }
@@ -52,7 +52,7 @@ func (d mirrorDatabase) compare(ctx context.Context, names []string) ([]Mismatch
 		return nil, err
 	}
 	defer p.Close()
-	differences, err := d.target.Compare(ctx, p.Snapshot, new(Progress))
+	differences, err := d.target.Compare(ctx, p.Dataset, new(Progress))
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (d mirrorDatabase) repair(ctx context.Context, names []string) error {
 		return err
 	}
 	defer p.Close()
-	if _, err := d.target.Write(ctx, p.Snapshot, new(Progress)); err != nil {
+	if _, err := d.target.Write(ctx, p.Dataset, new(Progress)); err != nil {
 		return err
 	}
 	return bulk.Singly(p.absent, func(name string) error {
@@ -127,12 +127,12 @@ func (d mirrorDatabase) repair(ctx context.Context, names []string) error {
 	})
 }
 
-// read copies the named keys from Redis into a temporary snapshot, which the caller must close.
+// read copies the named keys from Redis into a temporary dataset, which the caller must close.
 func (d mirrorDatabase) read(ctx context.Context, names []string) (p page, err error) {
 	var omitted bytes.Buffer
 	for range pageAttempts {
 		omitted.Reset()
-		p.Snapshot, err = newSnapshot(&omitted, new(atomic.Int64), func(s *Snapshot) error {
+		p.Dataset, err = newDataset(&omitted, new(atomic.Int64), func(s *Dataset) error {
 			s.keyPrefix = d.keyspace.Prefix()
 			return d.source.readPage(ctx, names, s)
 		})

@@ -36,7 +36,7 @@ func OpenRDB(ctx context.Context, path string, stdin io.Reader, database Databas
 func (*RDB) Changed(context.Context) (bool, error) { return false, nil }
 
 // Read implements Source.
-func (r *RDB) Read(ctx context.Context, prefix string, to *Snapshot) error {
+func (r *RDB) Read(ctx context.Context, prefix string, to *Dataset) error {
 	if err := r.stage(ctx); err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (r *RDB) Read(ctx context.Context, prefix string, to *Snapshot) error {
 	return to.finishLibraries(r.database.Into.Namespace)
 }
 
-func warnAbout(file *rdb.File, to *Snapshot) {
+func warnAbout(file *rdb.File, to *Dataset) {
 	to.warn(versionWarning(map[string]string{"redis_version": file.RedisRelease, "valkey_version": file.ValkeyRelease}))
 	if file.NewerVersion != "" {
 		to.warn("the file's version, " + file.NewerVersion + ", is newer than this miructl; it was read because all its records are of known kinds")
@@ -78,7 +78,7 @@ func warnAbout(file *rdb.File, to *Snapshot) {
 type rdbReading struct {
 	source *RDB
 	ctx    context.Context
-	to     *Snapshot
+	to     *Dataset
 	// database is the number of the last key's database, and fate what becomes of its keys.
 	database int
 	fate     fate

@@ -23,7 +23,7 @@ type rdbServer struct {
 }
 
 // Read implements Source. The server runs only during the call.
-func (f rdbServer) Read(ctx context.Context, prefix string, to *Snapshot) error {
+func (f rdbServer) Read(ctx context.Context, prefix string, to *Dataset) error {
 	dir, err := os.MkdirTemp("", "miructl-rdb-*")
 	if err != nil {
 		return temporaryFileError(err)

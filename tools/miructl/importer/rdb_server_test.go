@@ -12,15 +12,15 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
 )
 
-func readWithServer(t *testing.T, content []byte, server string) (*Snapshot, string, error) {
+func readWithServer(t *testing.T, content []byte, server string) (*Dataset, string, error) {
 	r := &Import{Terminal: new(admintest.Terminal)}
 	r.OmissionsFile, r.Options.Timeout = filepath.Join(t.TempDir(), "omitted"), time.Minute
 	file := fileOf(t, content, Database{HasDatabases: func() bool { return true }})
 	defer file.Close()
 	file.Server = server
-	snapshot, err := r.read(t.Context(), file)
+	dataset, err := r.read(t.Context(), file)
 	list, _ := os.ReadFile(r.OmissionsFile)
-	return snapshot, string(list), err
+	return dataset, string(list), err
 }
 
 func TestAServerReadsTheFileThatMiructlCannotDecode(t *testing.T) {

@@ -54,7 +54,7 @@ func (c Connection) RedisOptions() *redis.Options {
 func (r *Redis) Close() { r.client.Close() }
 
 // Read implements Source.
-func (r *Redis) Read(ctx context.Context, prefix string, to *Snapshot) (err error) {
+func (r *Redis) Read(ctx context.Context, prefix string, to *Dataset) (err error) {
 	defer func() { err = r.explain(err) }()
 	if err := r.connect(ctx); err != nil {
 		return err
@@ -155,7 +155,7 @@ func ParseInfo(reply *redis.StringCmd) (map[string]string, error) {
 // An import reads only one server, even if that server belongs to a Redis Cluster. omitOtherNodes adds the cluster's
 // other masters to the import's summary, so the user sees that their keys are not copied. It does not connect to
 // those masters.
-func (r *Redis) omitOtherNodes(ctx context.Context, to *Snapshot) error {
+func (r *Redis) omitOtherNodes(ctx context.Context, to *Dataset) error {
 	if r.info["cluster_enabled"] != "1" {
 		return nil
 	}
@@ -193,7 +193,7 @@ func scan(ctx context.Context, from *redis.Client, prefix string, page func([]st
 
 // readPage reads the given keys from Redis into the import's temporary copy. It asks for the lengths of strings
 // first, so that it never fetches a value that is too large for the cluster.
-func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error {
+func (r *Redis) readPage(ctx context.Context, keys []string, to *Dataset) error {
 	keys, collections, err := r.sortByType(ctx, keys, to)
 	if err != nil {
 		return err
@@ -235,7 +235,7 @@ func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error
 
 // sortByType divides keys into strings and collections. Keys of any other type belong to Redis modules, and are
 // reported as left out.
-func (r *Redis) sortByType(ctx context.Context, keys []string, to *Snapshot) (plain []string, collections []typedKey, err error) {
+func (r *Redis) sortByType(ctx context.Context, keys []string, to *Dataset) (plain []string, collections []typedKey, err error) {
 	pipe, types := r.client.Pipeline(), make([]*redis.StatusCmd, len(keys))
 	for i, key := range keys {
 		types[i] = pipe.Type(ctx, key)
@@ -271,7 +271,7 @@ func expiryOfTTL(ttl int64) int64 {
 	return expiryAfter(ttl)
 }
 
-func (r *Redis) fetch(ctx context.Context, keys []string, to *Snapshot) error {
+func (r *Redis) fetch(ctx context.Context, keys []string, to *Dataset) error {
 	pipe, values, ttls := r.client.Pipeline(), make([]*redis.StringCmd, len(keys)), make([]*redis.Cmd, len(keys))
 	for i, key := range keys {
 		values[i] = pipe.Get(ctx, key)

@@ -22,8 +22,8 @@ func isBitmap(length int64) bool {
 	return length > collection.MaxValue && length <= collection.MaxBitmap
 }
 
-// admitBitmap is like [Snapshot.admit] for a string that is too long for a value.
-func (s *Snapshot) admitBitmap(key string) bool {
+// admitBitmap is like [Dataset.admit] for a string that is too long for a value.
+func (s *Dataset) admitBitmap(key string) bool {
 	if s.lacksBitmaps != nil && s.lacksBitmaps() {
 		s.omit(omittedBitmap, key)
 		return false
@@ -33,7 +33,7 @@ func (s *Snapshot) admitBitmap(key string) bool {
 }
 
 // readBitmap reads a long string in steps, and lets Redis skip its gaps.
-func (r *Redis) readBitmap(ctx context.Context, key string, length int64, to *Snapshot) error {
+func (r *Redis) readBitmap(ctx context.Context, key string, length int64, to *Dataset) error {
 	if !to.admitBitmap(key) {
 		return nil
 	}

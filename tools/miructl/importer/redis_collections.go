@@ -58,7 +58,7 @@ func (k typedKey) request(cursor any, count int) []any {
 	}
 }
 
-func (r *Redis) readCollections(ctx context.Context, keys []typedKey, to *Snapshot) error {
+func (r *Redis) readCollections(ctx context.Context, keys []typedKey, to *Dataset) error {
 	for batch := range slices.Chunk(keys, firstPages) {
 		pipe := r.client.Pipeline()
 		pages, ttls := make([]*redis.Cmd, len(batch)), make([]*redis.Cmd, len(batch))

@@ -28,7 +28,7 @@ type AbsentCommand struct {
 
 // noteAbsentCommands reads which commands the server has run since its start. The keys can be copied without that, so
 // a failure is only a warning.
-func (r *Redis) noteAbsentCommands(ctx context.Context, to *Snapshot) {
+func (r *Redis) noteAbsentCommands(ctx context.Context, to *Dataset) {
 	stats, err := ParseInfo(r.client.Info(ctx, "commandstats"))
 	to.AbsentCommands = absentCommands(stats)
 	switch {

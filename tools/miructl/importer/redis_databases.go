@@ -41,9 +41,9 @@ const (
 	omittedDatabase
 )
 
-// enterDatabase prepares the snapshot for the keys of the source's database with the given number. leaveDatabase must
+// enterDatabase prepares the dataset for the keys of the source's database with the given number. leaveDatabase must
 // follow them.
-func (s *Snapshot) enterDatabase(d Database, number int) fate {
+func (s *Dataset) enterDatabase(d Database, number int) fate {
 	s.lacksLargeMembers, s.lacksBitmaps = d.LacksLargeMembers, d.LacksBitmaps
 	switch {
 	case number == d.Number:
@@ -63,7 +63,7 @@ func (s *Snapshot) enterDatabase(d Database, number int) fate {
 	return copiedDatabase
 }
 
-func (s *Snapshot) leaveDatabase() {
+func (s *Dataset) leaveDatabase() {
 	s.kindSuffix = ""
 	keys := s.Keys
 	for _, d := range s.Databases {
@@ -77,13 +77,13 @@ func (s *Snapshot) leaveDatabase() {
 	}
 }
 
-func (s *Snapshot) omitOfDatabase(number int, key string) {
+func (s *Dataset) omitOfDatabase(number int, key string) {
 	s.omit("key of database "+strconv.Itoa(number), key)
 }
 
 // omitIfReserved omits a key of the root's database 0 that has the prefix of another namespace or database, where it
 // would appear. It reports whether it has done so.
-func (s *Snapshot) omitIfReserved(key string) bool {
+func (s *Dataset) omitIfReserved(key string) bool {
 	reserved := len(s.keyPrefix) == 0 && keyspace.Reserved([]byte(key))
 	if reserved {
 		s.omit("key with a prefix that the root reserves", key)
@@ -91,7 +91,7 @@ func (s *Snapshot) omitIfReserved(key string) bool {
 	return reserved
 }
 
-func (r *Redis) readDatabases(ctx context.Context, prefix string, to *Snapshot) error {
+func (r *Redis) readDatabases(ctx context.Context, prefix string, to *Dataset) error {
 	for _, number := range append([]int{r.database.Number}, r.otherDatabases()...) {
 		if err := r.readDatabase(ctx, number, prefix, to); err != nil {
 			return err
@@ -120,7 +120,7 @@ func (r *Redis) selected(number int) *Redis {
 	return one
 }
 
-func (r *Redis) readDatabase(ctx context.Context, number int, prefix string, to *Snapshot) error {
+func (r *Redis) readDatabase(ctx context.Context, number int, prefix string, to *Dataset) error {
 	fate := to.enterDatabase(r.database, number)
 	defer to.leaveDatabase()
 	if fate == ignoredDatabase {

@@ -67,7 +67,7 @@ func ListLibraries(ctx context.Context, server redis.Cmdable) (map[string]string
 	return sources, err
 }
 
-func (r *Redis) readLibraries(ctx context.Context, to *Snapshot) error {
+func (r *Redis) readLibraries(ctx context.Context, to *Dataset) error {
 	sources, err := ListLibraries(ctx, r.client)
 	for _, name := range slices.Sorted(maps.Keys(sources)) {
 		to.addLibrary(r.database, name, []byte(sources[name]))
@@ -75,14 +75,14 @@ func (r *Redis) readLibraries(ctx context.Context, to *Snapshot) error {
 	return err
 }
 
-func (s *Snapshot) addLibrary(d Database, name string, source []byte) {
+func (s *Dataset) addLibrary(d Database, name string, source []byte) {
 	if kind := s.libraries.add(d, source); kind != "" {
 		s.omitted.Add(kind, name)
 	}
 }
 
 // finishLibraries adds the key of the libraries. It must follow the last database, or the key would count for one.
-func (s *Snapshot) finishLibraries(into keyspace.Namespace) error {
+func (s *Dataset) finishLibraries(into keyspace.Namespace) error {
 	s.Libraries = len(s.libraries.sources)
 	if s.Libraries == 0 {
 		return nil
@@ -92,7 +92,7 @@ func (s *Snapshot) finishLibraries(into keyspace.Namespace) error {
 }
 
 // checkLibraries fails if the import would replace other libraries unasked.
-func (r *Import) checkLibraries(ctx context.Context, target Target, s *Snapshot) error {
+func (r *Import) checkLibraries(ctx context.Context, target Target, s *Dataset) error {
 	if s.Libraries == 0 || r.Merge || r.Overwrite {
 		return nil
 	}

@@ -10,8 +10,8 @@ import (
 
 // Source is a database that keys are copied from.
 type Source interface {
-	// Read copies the keys with the given prefix into a Snapshot. It also records there what cannot be copied.
-	Read(ctx context.Context, prefix string, to *Snapshot) error
+	// Read copies the keys with the given prefix into a Dataset. It also records there what cannot be copied.
+	Read(ctx context.Context, prefix string, to *Dataset) error
 	// Changed reports whether the source is known to have been written to since Read began.
 	Changed(ctx context.Context) (bool, error)
 	Close()

@@ -75,7 +75,7 @@ func ScanRanges(ctx context.Context, in Cluster, ranges []keyspace.Range, like c
 //
 // The returned number can be too high. If a write succeeds but its reply is lost, the retry finds the key and counts
 // it as existing.
-func (t Target) Write(ctx context.Context, s *Snapshot, done *Progress) (kept int64, err error) {
+func (t Target) Write(ctx context.Context, s *Dataset, done *Progress) (kept int64, err error) {
 	var to bulk.Writer = t.Cluster
 	absent := &absentWriter{to: t.Cluster}
 	if t.KeepExisting {
@@ -91,7 +91,7 @@ func (t Target) Write(ctx context.Context, s *Snapshot, done *Progress) (kept in
 //
 // With t.KeepExisting, the cluster may have kept a key from an earlier import, with a slightly different expiry time.
 // So in that mode Compare ignores differences in expiry times, but still reports a missing expiry.
-func (t Target) Compare(ctx context.Context, s *Snapshot, done *Progress) ([]bulk.Difference, error) {
+func (t Target) Compare(ctx context.Context, s *Dataset, done *Progress) ([]bulk.Difference, error) {
 	want := s.records()
 	want.anyExpiry = t.KeepExisting
 	ofStrings, err := bulk.Verify(ctx, t.Cluster, want, t.options(), &done.Progress)

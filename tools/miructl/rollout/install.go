@@ -63,8 +63,8 @@ func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
 	if err := r.inspect(ctx, result.State); err != nil || r.Machines == nil {
 		return err
 	}
-	byTurn := func(a, b bundle.Written) int { return r.turnOf(result.State, a) - r.turnOf(result.State, b) }
-	for _, b := range slices.SortedStableFunc(slices.Values(result.Bundles), byTurn) {
+	byRank := func(a, b bundle.Written) int { return r.rankOf(result.State, a) - r.rankOf(result.State, b) }
+	for _, b := range slices.SortedStableFunc(slices.Values(result.Bundles), byRank) {
 		if b.Retired && r.described[b.Host].Cluster != result.Plan.ID {
 			r.sayf("%s is down or has had no bundle: make sure that its services never start again", b.Host)
 			continue
@@ -98,13 +98,13 @@ func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) 
 	return nil
 }
 
-// turnOf decides the order in which the machines get their new configuration. A lower result means an earlier turn.
+// rankOf decides the order in which the machines get their new configuration. A lower rank goes first.
 //   - A machine that is being removed comes first. Its placement driver stops, if it has one.
 //   - Next come machines that take over a placement driver or get a new address. The cluster thus soon has all its
 //     drivers again.
 //   - Machines that run the backup come last. The backup needs the other machines, and a problem with its storage
 //     must not delay them.
-func (r *Rollout) turnOf(s bundle.State, b bundle.Written) int {
+func (r *Rollout) rankOf(s bundle.State, b bundle.Written) int {
 	m, _ := s.Plan.Machine(b.Host)
 	switch d := r.described[b.Host]; {
 	case b.Retired:

@@ -15,7 +15,7 @@ import (
 type routers struct {
 	current   atomic.Pointer[client.Client]
 	known     []string
-	turn      int
+	rotation  int
 	releasing sync.WaitGroup
 }
 
@@ -30,8 +30,8 @@ func (r *routers) useNextRouter(ctx context.Context, cluster *admin.Cluster) {
 	if len(r.known) == 0 {
 		return
 	}
-	r.turn++
-	if kv, err := cluster.OpenKV(ctx, r.known[r.turn%len(r.known)]); err == nil {
+	r.rotation++
+	if kv, err := cluster.OpenKV(ctx, r.known[r.rotation%len(r.known)]); err == nil {
 		r.disconnect()
 		r.current.Store(kv)
 	}

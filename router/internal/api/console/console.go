@@ -31,7 +31,7 @@ import (
 type Console struct {
 	config        Config
 	sessions      *sessions
-	snapshots     *snapshots
+	stateCache    *stateCache
 	namespaceList namespaceList
 	eventList     eventList
 	traffic       *traffic
@@ -58,7 +58,7 @@ func New(c Config) *Console {
 		explanations: rate.NewLimiter(driverCallRate, driverCallBurst),
 		actions:      rate.NewLimiter(driverCallRate, driverCallBurst),
 	}
-	console.snapshots = &snapshots{driver: c.Driver, traffic: console.traffic, now: c.Now}
+	console.stateCache = &stateCache{driver: c.Driver, traffic: console.traffic, now: c.Now}
 	c.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "miruvor_router_console_sessions", Help: "Logins to the console that have not ended.",
 	}, func() float64 { return float64(console.sessions.count()) }))

@@ -6,13 +6,13 @@
 // with it.
 //
 // The comment of Console lists the checks of a request. A Console owns the sessions, the last
-// snapshot of the cluster and the samples of traffic. Its only goroutine is Run.
+// state of the cluster and the samples of traffic. Its only goroutine is Run.
 //
 //	to change                                     edit
 //	a route, and who may call it                  routes.go
 //	the checks of origin, host and credentials    admit.go
 //	login; the number and lifetime of sessions    login.go; sessions.go
-//	how often the placement driver is asked       snapshot.go
+//	how often the placement driver is asked       state_cache.go
 //	what the page gets to know of the cluster     state.go; internal/adminview
 //	the list of events                            events.go
 //	the samples behind the charts                 traffic.go

@@ -30,7 +30,7 @@ type listedEvents struct {
 func (c *Console) events(call *call) *kvpb.ErrorDetail {
 	list := &c.eventList
 	fetched, _, _ := list.fetching.Do("", func() (any, error) {
-		if last := list.latest.Load(); last != nil && c.config.Now().Sub(last.at) < snapshotLife {
+		if last := list.latest.Load(); last != nil && c.config.Now().Sub(last.at) < stateLife {
 			return last, nil
 		}
 		encoded, err := c.fetchEvents()

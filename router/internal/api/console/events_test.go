@@ -32,7 +32,7 @@ func TestTheEventsSayIfThePlacementDriverIsOldOrAway(t *testing.T) {
 	if got := get[adminview.Events](f, "events"); got.Events == nil || !strings.Contains(got.Caveat, "upgrade it") {
 		t.Errorf("with an old driver: %+v", got)
 	}
-	f.now, f.cluster.trouble = f.now.Add(snapshotLife), errors.New("no answer")
+	f.now, f.cluster.trouble = f.now.Add(stateLife), errors.New("no answer")
 	if w := f.do("GET", apiPath+"events", ""); w.Code != http.StatusServiceUnavailable {
 		t.Errorf("without a driver: status %d: %s", w.Code, w.Body)
 	}

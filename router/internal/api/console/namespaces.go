@@ -64,7 +64,7 @@ func withoutClients(n *pdpb.NamespaceStatus) *pdpb.NamespaceStatus {
 func (c *Console) fetchNamespaces() *listedNamespaces {
 	list := &c.namespaceList
 	fetched, _, _ := list.fetching.Do("", func() (any, error) {
-		if last := list.latest.Load(); last != nil && c.config.Now().Sub(last.at) < snapshotLife {
+		if last := list.latest.Load(); last != nil && c.config.Now().Sub(last.at) < stateLife {
 			return last, nil
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)

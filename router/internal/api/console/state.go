@@ -156,7 +156,7 @@ func (c *Console) shard(call *call) *kvpb.ErrorDetail {
 	if d != nil {
 		return d
 	}
-	s, d := c.snapshots.get()
+	s, d := c.stateCache.get()
 	if d != nil {
 		return d
 	}

@@ -24,14 +24,14 @@ type shares struct {
 	waiting budget.Share
 	// requests and scans bound what is under way to the stores. They are apart, so that no write waits behind lists.
 	requests, scans window
-	// Only the holder of "turn" tries its admission again. A call needs callTurn first, so a request of a stream waits
+	// Only the holder of lock tries its admission again. A call needs callLock first, so a request of a stream waits
 	// for at most one call, and a flood of calls lets no lease expire.
-	callTurn, turn chan struct{}
+	callLock, lock chan struct{}
 }
 
 func (s *shares) init(maxInflight int) {
 	s.requests, s.scans = newWindow(max(1, maxInflight/inflightPart)), newWindow(maxScanPages*maxPageKeys)
-	s.callTurn, s.turn = make(chan struct{}, 1), make(chan struct{}, 1)
+	s.callLock, s.lock = make(chan struct{}, 1), make(chan struct{}, 1)
 }
 
 // sharesOf returns the shares of a caller that has not been admitted yet. All callers without an etcd have the same.
@@ -106,15 +106,15 @@ func (s *Server) admitInTurn(ctx context.Context, row calls.Row[call], c call, d
 	waiting, cancel := withPatience(ctx)
 	defer cancel()
 	if !c.ofStream {
-		if !enter(waiting, c.shares.callTurn) {
+		if !enter(waiting, c.shares.callLock) {
 			return admitted, d
 		}
-		defer func() { <-c.shares.callTurn }()
+		defer func() { <-c.shares.callLock }()
 	}
-	if !enter(waiting, c.shares.turn) {
+	if !enter(waiting, c.shares.lock) {
 		return admitted, d
 	}
-	defer func() { <-c.shares.turn }()
+	defer func() { <-c.shares.lock }()
 	for {
 		admitted, d = row.Admit(ctx, s.config.Calls, c)
 		if d.GetReason() != kvpb.Reason_REASON_BUSY || !pauseAfter(waiting, d) {

@@ -35,8 +35,8 @@ type catalogID struct {
 
 type cachedCatalog struct {
 	id catalogID
-	// turn is held during a read, and while its libraries are compiled.
-	turn chan struct{}
+	// lock is held during a read, and while its libraries are compiled.
+	lock chan struct{}
 	last atomic.Pointer[catalogRead]
 }
 
@@ -59,8 +59,8 @@ func (s *Session) Catalog(db *commands.Database, namespaceID uint64, arrived tim
 	if last := entry.last.Load(); last.began.After(arrived) {
 		return last.catalog, last.err
 	}
-	entry.turn <- struct{}{}
-	defer func() { <-entry.turn }()
+	entry.lock <- struct{}{}
+	defer func() { <-entry.lock }()
 	last := entry.last.Load()
 	if last.began.After(arrived) {
 		return last.catalog, last.err
@@ -103,7 +103,7 @@ func (c *catalogCache) get(id catalogID, owner string) *cachedCatalog {
 		c.order.MoveToFront(item)
 		return item.Value
 	}
-	entry := &cachedCatalog{id: id, turn: make(chan struct{}, 1)}
+	entry := &cachedCatalog{id: id, lock: make(chan struct{}, 1)}
 	entry.last.Store(&catalogRead{catalog: &Catalog{}})
 	c.push(entry, owner, 0)
 	return entry

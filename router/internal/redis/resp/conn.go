@@ -86,7 +86,7 @@ type conn struct {
 	clientCtx context.Context // ends when the client disconnects
 	reader    *wire.Reader
 	readAhead readAhead
-	turn      turn
+	ticket    ticket
 	writer    wire.Writer
 	socket    *wire.SocketWriter // socket sends output without blocking. Only the goroutine that owns c.writer may use it.
 	// yielder makes a busy connection yield the CPU regularly, so that it cannot starve a store in the same process.
@@ -156,8 +156,8 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.socket = wire.NewSocketWriter(nc)
 	c.clientInfo.proto = 2
 	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordTime)
-	c.turn.of = s.turns
-	c.batch.meter, c.batch.turn = &c.meter, &c.turn
+	c.ticket.of = s.tickets
+	c.batch.meter, c.batch.ticket = &c.meter, &c.ticket
 	c.batch.order = totalOrder{shardOf: s.config.ShardOf, confined: s.runner.Confined}
 	c.enter(guard.Namespace{})
 	c.queued.Store(-1)
@@ -169,7 +169,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 // when the server stops.
 func (c *conn) serve() {
 	defer c.onClose()
-	defer c.turn.end()
+	defer c.ticket.end()
 	defer c.writer.Reset()
 	defer c.readAhead.drop()
 	defer c.reader.Abandon()
@@ -191,7 +191,7 @@ func (c *conn) runOnce() bool {
 	c.recordTransaction()
 	c.executeBatch()
 	c.hold.Release()
-	c.reviewTurn()
+	c.reviewTicket()
 	if protocolErr != nil {
 		c.writer.Refuse(protocolErr)
 	}
@@ -213,7 +213,7 @@ func (c *conn) ending() bool { return c.quit || c.err != nil || c.batch.order.in
 // part of that budget is not delayed, because it could end up waiting for its own memory.
 func (c *conn) awaitRoom() {
 	if c.reader.Announced > 0 && c.reader.AtLongString() {
-		c.awaitTurn()
+		c.awaitTicket()
 		return
 	}
 	if c.reader.Announced == 0 || c.tx.open || len(c.readAhead.chunks) > 0 {

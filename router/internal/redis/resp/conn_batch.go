@@ -51,7 +51,7 @@ type batch struct {
 	flush    func() // sends the buffered replies
 	slow     func(cmd *command, key []byte, took time.Duration)
 	meter    *meter
-	turn     *turn
+	ticket   *ticket
 	seed     maphash.Seed
 	// observe, if set, is called with each response before its reply is written. WATCH sets it, to notice when a key
 	// that was missing appears.
@@ -336,9 +336,9 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 		b.explainRefusals(c, b.refs[at-c.refs:at], responses)
 		b.meter.beginReply(c, took, b.refs[at-c.refs:at], responses)
 		b.order.beginReply(c, b.refs[at-c.refs:at])
-		b.turn.beginReply()
+		b.ticket.beginReply()
 		c.reply(w, responses)
-		b.turn.endReply()
+		b.ticket.endReply()
 		b.endReply(c, b.refs[at-c.refs:at], awaited)
 		if long {
 			b.endLong(b.refs[at-c.refs : at])

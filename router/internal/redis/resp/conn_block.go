@@ -64,7 +64,7 @@ func (c *conn) block(cmd *command, q wire.Command) {
 	defer c.server.budget.Release(budget.Cost(q.Bytes))
 	c.recordTransaction()
 	c.executeBatch()
-	c.reviewTurn()
+	c.reviewTicket()
 	c.flush()
 	if c.err != nil {
 		return

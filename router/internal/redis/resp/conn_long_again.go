@@ -56,7 +56,7 @@ func (b *batch) runLong(refs []ref, responses []*kvpb.Response) bool {
 		bytes *= longJobFactor
 	}
 	switch {
-	case !b.turn.take(b.client.Context, max(bytes, commands.MaxValueBytes)):
+	case !b.ticket.take(b.client.Context, max(bytes, commands.MaxValueBytes)):
 		responses[met[0]] = noMemory
 		return false
 	case first.group != nil:
@@ -118,5 +118,5 @@ func (b *batch) endLong(refs []ref) {
 			r.slot.release()
 		}
 	}
-	b.turn.end()
+	b.ticket.end()
 }

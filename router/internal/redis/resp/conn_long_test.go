@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// oneTurn gives a server so little memory that two writes of longValue cannot both have a turn.
-func oneTurn(c *resp.Config) {
+// oneTicket gives a server so little memory that two writes of longValue cannot both have a ticket.
+func oneTicket(c *resp.Config) {
 	resptest.InShop(c)
 	c.MaxHeldBytes = 24 << 20
 }
@@ -27,7 +27,7 @@ func longValue() string { return strings.Repeat("0123456789", 500_000) }
 
 // C44.
 func TestCommandsWithLongStringsWaitForMemoryInsteadOfFailing(t *testing.T) {
-	s, addr := resptest.Serve(t, resptest.NewStore(), oneTurn)
+	s, addr := resptest.Serve(t, resptest.NewStore(), oneTicket)
 	value := longValue()
 	var clients sync.WaitGroup
 	for _, key := range strings.Fields("a b c d e f g h") {
@@ -44,8 +44,8 @@ func TestCommandsWithLongStringsWaitForMemoryInsteadOfFailing(t *testing.T) {
 	waittest.Until(t, "all memory is released", func() bool { return resptest.Metric(s, "held_bytes") == 0 })
 }
 
-// Each client keeps making progress, so only the rule of the turns can end it.
-func TestASlowClientLosesItsTurnToOneThatWaits(t *testing.T) {
+// Each client keeps making progress, so only the rule of the tickets can end it.
+func TestASlowClientLosesItsTicketToOneThatWaits(t *testing.T) {
 	value := longValue()
 	set := redistest.Encode("set", "slow", value)
 	for name, slow := range map[string]struct{ first, step, last, want string }{
@@ -54,10 +54,10 @@ func TestASlowClientLosesItsTurnToOneThatWaits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			waittest.InVirtualTime(t, func(t *testing.T) {
-				_, addr := resptest.Serve(t, resptest.NewStore(), oneTurn)
+				_, addr := resptest.Serve(t, resptest.NewStore(), oneTicket)
 				c, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 				c.Send(slow.first)
-				time.Sleep(time.Second) // in virtual time, so the slow client has its turn by then
+				time.Sleep(time.Second) // in virtual time, so the slow client has its ticket by then
 				resptest.Exchange(t, other, "set small 1; get small", "+OK 1")
 				done := make(chan string)
 				go func() { done <- other.Do("set", "k", value) }()
@@ -80,7 +80,7 @@ func TestASlowClientLosesItsTurnToOneThatWaits(t *testing.T) {
 	}
 }
 
-func TestAClientThatStallsDoesNotKeepItsTurn(t *testing.T) {
+func TestAClientThatStallsDoesNotKeepItsTicket(t *testing.T) {
 	value := longValue()
 	set := redistest.Encode("set", "k", value)
 	for name, last := range map[string]string{
@@ -91,7 +91,7 @@ func TestAClientThatStallsDoesNotKeepItsTurn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			waittest.InVirtualTime(t, func(t *testing.T) {
-				s, addr := resptest.Serve(t, resptest.NewStore(), oneTurn)
+				s, addr := resptest.Serve(t, resptest.NewStore(), oneTicket)
 				stalled, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 				other.Do("set", "k", value)
 				stalled.Send(last)
@@ -106,9 +106,9 @@ func TestAClientThatStallsDoesNotKeepItsTurn(t *testing.T) {
 }
 
 // The end of each string arrives together with the start of the next one.
-func TestEachLongStringOfAPipelineHasItsOwnTurn(t *testing.T) {
+func TestEachLongStringOfAPipelineHasItsOwnTicket(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		_, addr := resptest.Serve(t, resptest.NewStore(), oneTurn)
+		_, addr := resptest.Serve(t, resptest.NewStore(), oneTicket)
 		c, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 		set := redistest.Encode("set", "k", longValue())
 		c.Send(set[:100])
@@ -130,7 +130,7 @@ func TestEachLongStringOfAPipelineHasItsOwnTurn(t *testing.T) {
 	})
 }
 
-func TestASlowReaderOfALongReplyLosesItsTurn(t *testing.T) {
+func TestASlowReaderOfALongReplyLosesItsTicket(t *testing.T) {
 	value := longValue()
 	for name, command := range map[string][]string{"GETEX": {"getex", "k", "persist"}, "a job": {"set", "k", value, "get"}} {
 		t.Run(name, func(t *testing.T) {
@@ -180,7 +180,7 @@ func TestMGETReadsALongStringOnceThatItNamesTwice(t *testing.T) {
 }
 
 func TestAJobCountsTheLongStringsThatItReads(t *testing.T) {
-	s, addr := resptest.Serve(t, resptest.NewStore(), oneTurn)
+	s, addr := resptest.Serve(t, resptest.NewStore(), oneTicket)
 	c, keys := redistest.Dial(t, addr), strings.Fields("a b c d e f")
 	for _, key := range keys {
 		c.Do("set", key, longValue())

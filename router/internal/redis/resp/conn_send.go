@@ -30,7 +30,7 @@ func (c *conn) send(chunk []byte) (int, error) {
 	if written == len(chunk) {
 		return written, nil
 	}
-	if c.turn.overdue(c.turn.replyBegan) {
+	if c.ticket.overdue(c.ticket.replyBegan) {
 		c.server.config.Log.Warn("disconnecting a Redis client", "client", c.net.RemoteAddr(), "cause", "it reads a long string too slowly while others wait",
 			"remedy", "use a faster connection, or read the string in parts with GETRANGE")
 		return written, errTooSlow

@@ -36,7 +36,7 @@
 //	how a reply is sent without a timer         wire/socket.go
 //	when a merged command runs again alone      conn_batch_alone.go
 //	what counts towards the memory limit        conn_memory.go
-//	strings above 4 MiB: memory; a second try   conn_long_turn.go; conn_long_again.go
+//	strings above 4 MiB: memory; a second try   conn_long_ticket.go; conn_long_again.go
 //	what protects a store in the same process   conn_combined.go
 //	when a stalled client is disconnected       conn_disconnect.go
 //	how a blocked command tries; how it ends    conn_block.go; conn_block_wait.go

@@ -62,8 +62,8 @@ func (s *Server) NoticePolicy(old *access.Policy, silence time.Duration) {
 
 // eventStore saves the value of CONFIG SET notify-keyspace-events in the access policy.
 type eventStore struct {
-	// The channel "turn" is a lock that allows one change of the setting at a time. It also guards fullAt.
-	turn chan struct{}
+	// lock allows one change of the setting at a time. It also guards fullAt.
+	lock chan struct{}
 	// fullAt limits how often a namespace may change notify-keyspace-events. It maps a namespace's ID to the time at
 	// which its token bucket is full again.
 	fullAt map[uint64]time.Time
@@ -84,8 +84,8 @@ func (e *eventStore) set(c *conn, classes eventClasses) (_ *guard.Effect, errTex
 		return nil, ""
 	}
 	select {
-	case e.turn <- struct{}{}:
-		defer func() { <-e.turn }()
+	case e.lock <- struct{}{}:
+		defer func() { <-e.lock }()
 	case <-time.After(config.CommandTimeout):
 		return nil, "TRYAGAIN other changes of " + eventsSetting + " wait for the placement driver: check miructl cluster health"
 	}

@@ -87,7 +87,7 @@ const (
 	entryOverhead = 256
 )
 
-// Limits for the [turns] of commands that move long strings.
+// Limits for the [tickets] of commands that move long strings.
 const (
 	// A write holds its argument and its commit, and for a moment a further copy while the argument grows.
 	longWriteFactor = 3
@@ -95,8 +95,8 @@ const (
 	restoreFactor = 6
 	// A job that reads a long string holds its pages, the assembled value, and its reply.
 	longJobFactor = 4
-	// A command waits for turnWaitFactor times Config.CommandTimeout, which outlasts a slow client that has a turn.
-	turnWaitFactor = 3
+	// A command waits for ticketWaitFactor times Config.CommandTimeout, which outlasts a slow client that has a ticket.
+	ticketWaitFactor = 3
 )
 
 // Before an EXEC with APPENDs runs, the router estimates how long each string will become. If an estimate exceeds

@@ -32,7 +32,7 @@ type Server struct {
 	// lasting limits the memory that clients may hold indefinitely, in a MULTI or a blocked command. That memory also
 	// counts against Server.budget.
 	lasting budget.Shared
-	turns   *turns
+	tickets *tickets
 	// The budget "buffers" is for memory that connections can do without. An example is the memory for running many
 	// pipelined commands at once. All connections share this budget. When it is used up, they work in smaller steps.
 	buffers    budget.Budget
@@ -93,7 +93,7 @@ func New(c Config) (*Server, error) {
 	s.shares = c.Guard.NewShares(protocol.Redis, c.MaxClients, c.Memory)
 	s.budget.Max = c.MaxHeldBytes
 	s.lasting.Max = c.MaxHeldBytes
-	s.turns = newTurns(&c)
+	s.tickets = newTickets(&c)
 	s.buffers.Max = c.MaxHeldBytes / 4
 	s.budget.Join(c.Memory.Redis)
 	s.buffers.Join(c.Memory.RedisBuffers)
@@ -121,7 +121,7 @@ func New(c Config) (*Server, error) {
 	})
 	s.tracking = tracking.NewTable(caches.Tracking)
 	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // Config.validate has checked the value
-	s.eventStore = eventStore{turn: make(chan struct{}, 1), fullAt: map[uint64]time.Time{}}
+	s.eventStore = eventStore{lock: make(chan struct{}, 1), fullAt: map[uint64]time.Time{}}
 	s.follower = follower{server: s}
 	c.Mesh.Handle(s.runRelayedOp)
 	return s, nil

@@ -18,8 +18,8 @@ type store struct {
 	streams []*callstream.Stream  // the streams that connect directly, without a relay
 	relay   atomic.Pointer[relay] // the path through another store, or nil; set by Pool.watchLink
 
-	byShard sync.Map // the stream of each shard that has been called, if there are several streams
-	turn    atomic.Uint64
+	byShard  sync.Map // the stream of each shard that has been called, if there are several streams
+	rotation atomic.Uint64
 
 	down         chan struct{} // wakes Pool.watchLink after a failure of a direct stream
 	stopWatching context.CancelFunc
@@ -70,7 +70,7 @@ func (s *store) streamOf(shard uint64) *callstream.Stream {
 	}
 	chosen, ok := s.byShard.Load(shard)
 	if !ok {
-		chosen, _ = s.byShard.LoadOrStore(shard, s.streams[s.turn.Add(1)%uint64(len(s.streams))])
+		chosen, _ = s.byShard.LoadOrStore(shard, s.streams[s.rotation.Add(1)%uint64(len(s.streams))])
 	}
 	return chosen.(*callstream.Stream)
 }

@@ -293,9 +293,9 @@ func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 			return false, d
 		}
 	}
-	w.turn++ // start with another hash range each time, so that none is starved
+	w.rotation++ // start with another hash range each time, so that none is starved
 	for i := range w.parts {
-		p := &w.parts[(w.turn+i)%len(w.parts)]
+		p := &w.parts[(w.rotation+i)%len(w.parts)]
 		w.mu.Lock()
 		c, skipped := p.cursor, p.live || w.commit.holdsBack(p)
 		w.mu.Unlock()

@@ -79,7 +79,7 @@ type watch struct {
 	sink     Sink
 	issuer   issuer
 	checksum uint32
-	turn     int
+	rotation int
 	spare    []*event
 	// ignoreContext unregisters the callback that fails the watch when ctx ends.
 	ignoreContext func() bool

@@ -38,9 +38,9 @@ type cacheGate struct {
 	// same channel as countRounds.needed.
 	needed    signal
 	exhausted atomic.Bool
-	// The field "turn" is a lock that keeps delayed writes in order. The first write holds the lock and waits for
+	// lock keeps delayed writes in order. The first write holds the lock and waits for
 	// eviction. The other writes wait for the lock, and so are woken one at a time.
-	turn signal
+	lock signal
 
 	mu sync.Mutex
 	// size is the namespace's size as last measured. "allowance" is how much all routers together may add to the
@@ -58,8 +58,8 @@ type cacheGate struct {
 }
 
 func newCacheGate(record *pdpb.Namespace, q *dataQuota) *cacheGate {
-	g := &cacheGate{record: record, limit: q.limit, needed: q.rounds.needed, turn: newSignal(), counted: make(chan struct{})}
-	g.turn.raise()
+	g := &cacheGate{record: record, limit: q.limit, needed: q.rounds.needed, lock: newSignal(), counted: make(chan struct{})}
+	g.lock.raise()
 	g.strings.lengths = map[uint64]uint64{}
 	g.allowance = g.allowanceAt(amount{})
 	return g
@@ -118,7 +118,7 @@ func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait)
 		defer g.mu.Unlock()
 		return g.admit(growth, isJob), true
 	}
-	if isJob || len(g.turn) > 0 {
+	if isJob || len(g.lock) > 0 {
 		if r, counted := g.tryReserve(growth, routers, isJob); counted == nil {
 			return r, true
 		}
@@ -128,10 +128,10 @@ func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait)
 	}
 	limit := time.Now().Add(maxEvictionWait)
 	if !isJob {
-		if !w.receive(g.turn, limit) {
+		if !w.receive(g.lock, limit) {
 			return r, false
 		}
-		defer g.turn.raise()
+		defer g.lock.raise()
 	}
 	for {
 		r, counted := g.tryReserve(growth, routers, isJob)

@@ -59,7 +59,7 @@ func (s *Service) CountNamespace(ctx context.Context, r *loadpb.CountNamespaceRe
 func (r *Recorder) NamespaceTraffic(now time.Time) map[keyspace.Namespace]*loadpb.Traffic {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	seen := snapshot{seconds: r.seconds(now)}
+	seen := tally{seconds: r.seconds(now)}
 	traffic := map[keyspace.Namespace]*loadpb.Traffic{}
 	for _, w := range []*window{&r.previous, &r.current} {
 		for n, c := range w.namespaces {

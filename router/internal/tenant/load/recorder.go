@@ -189,9 +189,9 @@ func (w *window) reset(now time.Time) {
 	clear(w.namespaces)
 }
 
-// snapshot is a copy of the Recorder's traffic counts, from which a load report is built. It covers the current and
+// tally is a copy of the Recorder's traffic counts, from which a load report is built. It covers the current and
 // the previous measuring period. A key may appear twice, once for each period.
-type snapshot struct {
+type tally struct {
 	seconds  float64
 	interval uint32
 	keys     []keyEntry
@@ -199,8 +199,8 @@ type snapshot struct {
 	logins   map[access.Login]counts
 }
 
-func (r *Recorder) snapshot(now time.Time) snapshot {
-	s := snapshot{shards: map[ident.ShardID]counts{}, logins: map[access.Login]counts{}}
+func (r *Recorder) tally(now time.Time) tally {
+	s := tally{shards: map[ident.ShardID]counts{}, logins: map[access.Login]counts{}}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s.seconds = r.seconds(now)

@@ -54,7 +54,7 @@ func (s *scene) pass(seconds int) {
 }
 
 func (s *scene) hotKeys() []*loadpb.KeyLoad {
-	seen := s.snapshot(s.now)
+	seen := s.tally(s.now)
 	return busiest(seen.keyLoads(guard.Viewer{}), maxRows)
 }
 
@@ -85,7 +85,7 @@ func TestAHotKeyIsFoundAmongManyOthersAtABoundedCost(t *testing.T) {
 			t.Errorf("a key that was read once: %v", k)
 		}
 	}
-	if got := s.snapshot(s.now).logins[access.Login{User: "default"}].reads; !near(float64(got), perSecond*seconds, 0.1) {
+	if got := s.tally(s.now).logins[access.Login{User: "default"}].reads; !near(float64(got), perSecond*seconds, 0.1) {
 		t.Errorf("%d reads", got)
 	}
 	if s.samples > (seconds+6)*samplesPerTick {
@@ -144,7 +144,7 @@ func TestNothingIsKeptOfPastTraffic(t *testing.T) {
 		t.Error("the key is gone before its window")
 	}
 	s.pass(1)
-	if seen := s.snapshot(s.now); len(seen.keys)+len(seen.shards)+len(seen.logins) > 0 || seen.interval != 1 {
+	if seen := s.tally(s.now); len(seen.keys)+len(seen.shards)+len(seen.logins) > 0 || seen.interval != 1 {
 		t.Errorf("%+v", seen)
 	}
 }

@@ -15,7 +15,7 @@ const minSamples = 3
 // report returns the parts of this router's traffic statistics that the viewer may see. The lists in the result are
 // not sorted.
 func (s *Service) report(v guard.Viewer) *loadpb.GetLoadResponse {
-	seen, self := s.config.Recorder.snapshot(s.config.Now()), s.responder()
+	seen, self := s.config.Recorder.tally(s.config.Now()), s.responder()
 	r := &loadpb.GetLoadResponse{
 		Scope:        &loadpb.Scope{Cluster: v.SeesCluster(), AllKeys: v.SeesKey(nil, true), AllUsers: v.SeesAllUsers()},
 		Keys:         seen.keyLoads(v),
@@ -49,13 +49,13 @@ func (s *Service) leaderOf(shard ident.ShardID) uint64 {
 	return 0
 }
 
-func (s *snapshot) traffic(c counts) *loadpb.Traffic {
+func (s *tally) traffic(c counts) *loadpb.Traffic {
 	return &loadpb.Traffic{
 		ReadsPerSecond: float64(c.reads) / s.seconds, WritesPerSecond: float64(c.writes) / s.seconds, BytesPerSecond: float64(c.bytes) / s.seconds,
 	}
 }
 
-func (s *snapshot) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
+func (s *tally) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
 	type sum struct {
 		counts
 		samples uint64
@@ -90,7 +90,7 @@ func (s *snapshot) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
 }
 
 // usages returns one row for each user who has recent traffic or a quota, unless v may not see the user.
-func (s *snapshot) usages(v guard.Viewer, quotas map[string]guard.QuotaUsage) (usages []*loadpb.Usage) {
+func (s *tally) usages(v guard.Viewer, quotas map[string]guard.QuotaUsage) (usages []*loadpb.Usage) {
 	for login, c := range s.logins {
 		u := usageOf(login.User, s.traffic(c), quotas[login.User])
 		if login.TokenName != "" {

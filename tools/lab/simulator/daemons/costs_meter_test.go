@@ -155,24 +155,24 @@ func (e meteredEngine) View(s engine.Space) (engine.View, error) {
 	return meteredView{v, e.meter}, err
 }
 
-func (e meteredEngine) Snapshot(s engine.Space) (engine.Snapshot, error) {
-	snapshot, err := e.Engine.Snapshot(s)
-	return meteredSnapshot{snapshot, e.meter}, err
+func (e meteredEngine) FixedView(s engine.Space) (engine.FixedView, error) {
+	snapshot, err := e.Engine.FixedView(s)
+	return meteredFixedView{snapshot, e.meter}, err
 }
 
-type meteredSnapshot struct {
-	engine.Snapshot
+type meteredFixedView struct {
+	engine.FixedView
 	meter *meter
 }
 
-func (s meteredSnapshot) Get(key []byte) ([]byte, bool, error) {
-	value, ok, err := s.Snapshot.Get(key)
+func (s meteredFixedView) Get(key []byte) ([]byte, bool, error) {
+	value, ok, err := s.FixedView.Get(key)
 	s.meter.add(reads, 1, len(value))
 	return value, ok, err
 }
 
-func (s meteredSnapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
-	it, err := s.Snapshot.Iterate(lower, upper)
+func (s meteredFixedView) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	it, err := s.FixedView.Iterate(lower, upper)
 	return meteredIterator{it, s.meter}, err
 }
 

@@ -18,12 +18,12 @@ func (e *openDatabase) View(s engine.Space) (engine.View, error) {
 	return view{v, blocks{e.database, s}}, nil
 }
 
-func (e *openDatabase) Snapshot(s engine.Space) (engine.Snapshot, error) {
-	fixed, err := e.Engine.Snapshot(s)
+func (e *openDatabase) FixedView(s engine.Space) (engine.FixedView, error) {
+	fixed, err := e.Engine.FixedView(s)
 	if err != nil {
 		return nil, err
 	}
-	return snapshot{fixed, blocks{e.database, s}}, nil
+	return fixedView{fixed, blocks{e.database, s}}, nil
 }
 
 // blocks simulates the disk blocks that hold one replica's data. One of the blocks may be corrupt.
@@ -57,13 +57,13 @@ func (v view) CheckFiles(_, _ []byte) error {
 	return nil
 }
 
-type snapshot struct {
-	engine.Snapshot
+type fixedView struct {
+	engine.FixedView
 	blocks
 }
 
-func (s snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
-	return s.wrap(s.Snapshot.Iterate(lower, upper))
+func (s fixedView) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	return s.wrap(s.FixedView.Iterate(lower, upper))
 }
 
 // iterator simulates a corrupt disk block: it fails when it reaches badKey.

@@ -55,25 +55,25 @@ type planner struct {
 // the removals, and runs the schedulers.
 func (d *driver) schedule() {
 	w := d.pd.world
-	snap := d.view.Snapshot(w.wallTime())
-	snap.At = snap.At.Add((schedulerSpeed - 1) * w.now.duration())
-	snap.Settled = snap.Settled || (snap.Obstacle == cluster.AwaitsReports && d.rounds > settleRounds)
-	w.causes.paint(snap)
-	acts, ended := d.planner.controller.Advance(snap)
+	survey := d.view.Survey(w.wallTime())
+	survey.At = survey.At.Add((schedulerSpeed - 1) * w.now.duration())
+	survey.Settled = survey.Settled || (survey.Obstacle == cluster.AwaitsReports && d.rounds > settleRounds)
+	w.causes.paint(survey)
+	acts, ended := d.planner.controller.Advance(survey)
 	for _, r := range ended {
 		w.tracef("%s has ended its operation on shard %v: %s", r.By, r.Shard, r.Message())
 		if r.Outcome == pdoperation.Done {
 			w.causes.done[r.By]++
 		}
 	}
-	d.act(snap, acts)
-	d.dropLeavers(snap)
+	d.act(survey, acts)
+	d.dropLeavers(survey)
 	if !d.dead && d.rounds%passEvery == 0 {
-		d.pass(snap)
+		d.pass(survey)
 	}
 }
 
-func (d *driver) act(snap *cluster.Snapshot, acts []*pdoperation.Act) {
+func (d *driver) act(survey *cluster.Survey, acts []*pdoperation.Act) {
 	instructions := map[ident.StoreID][]*pdpb.Order{}
 	for _, act := range acts {
 		record := d.known[act.Shard-1].Shard
@@ -85,7 +85,7 @@ func (d *driver) act(snap *cluster.Snapshot, acts []*pdoperation.Act) {
 		}
 		if change := act.Instruction.GetChange(); change != nil {
 			change.Fence = d.view.NextFence()
-			d.pd.world.checkPlannedChange(snap.Shard(act.Shard), change)
+			d.pd.world.checkPlannedChange(survey.Shard(act.Shard), change)
 		}
 		act.Instruction.Shard = record
 		instructions[act.To] = append(instructions[act.To], act.Instruction)
@@ -94,9 +94,9 @@ func (d *driver) act(snap *cluster.Snapshot, acts []*pdoperation.Act) {
 }
 
 // dropLeavers takes the stores that a shard no longer needs out of its record.
-func (d *driver) dropLeavers(snap *cluster.Snapshot) {
-	for i := range snap.Shards {
-		sh := &snap.Shards[i]
+func (d *driver) dropLeavers(survey *cluster.Survey) {
+	for i := range survey.Shards {
+		sh := &survey.Shards[i]
 		s, op := d.shardState(sh.ID), d.planner.controller.On(sh.ID)
 		if s.leader == nil || sh.Joint {
 			continue
@@ -111,19 +111,19 @@ func (d *driver) dropLeavers(snap *cluster.Snapshot) {
 	}
 }
 
-func (d *driver) pass(snap *cluster.Snapshot) {
+func (d *driver) pass(survey *cluster.Survey) {
 	w, p := d.pd.world, &d.planner
 	rules := pdplacement.Rules{Replicas: w.shape.replicas, SplitAuto: w.shape.splits, SplitAutoSet: true, SplitWindow: time.Second}.WithDefaults()
-	p.history.Observe(snap, rules)
-	p.locality = p.locality.Observe(snap, rules)
+	p.history.Observe(survey, rules)
+	p.locality = p.locality.Observe(survey, rules)
 	in := schedule.Input{
-		Snapshot: snap, Rules: rules, Controller: p.controller, History: &p.history, Locality: p.locality,
-		Requests: w.causes.pending(snap), Paused: w.causes.isPaused,
+		Survey: survey, Rules: rules, Controller: p.controller, History: &p.history, Locality: p.locality,
+		Requests: w.causes.pending(survey), Paused: w.causes.isPaused,
 		MaySplit: func(id ident.ShardID) error { return d.view.MaySplit(id, w.wallTime()) },
 	}
 	for _, op := range schedule.Pass(in) {
 		w.tracef("%s takes shard %v from %v to %v: %s", op.By, op.Shard, op.From, op.To, op.Why)
-		if err := p.controller.Take(op, snap.At); err != nil {
+		if err := p.controller.Take(op, survey.At); err != nil {
 			w.fail("%v", err)
 		}
 	}

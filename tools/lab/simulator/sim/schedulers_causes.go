@@ -13,7 +13,7 @@ import (
 )
 
 // causes holds the reasons that the schedulers have to act. The simulated stores have no real disks, routers or
-// administrators, so [causes.paint] writes these into the drivers' snapshots. A zero ID stands for none.
+// administrators, so [causes.paint] writes these into the drivers' surveys. A zero ID stands for none.
 type causes struct {
 	world *World
 
@@ -125,9 +125,9 @@ func (c *causes) request(n *node) {
 
 // pending returns the requests that are still to be granted. A move whose target has become a member for another
 // reason would be a mere removal, which an administrator may ask for but the checker forbids. So that move ends too.
-func (c *causes) pending(snap *cluster.Snapshot) []schedule.AdminRequest {
+func (c *causes) pending(survey *cluster.Survey) []schedule.AdminRequest {
 	c.requests = slices.DeleteFunc(c.requests, func(r schedule.AdminRequest) bool {
-		sh := snap.Shard(r.Shard)
+		sh := survey.Shard(r.Shard)
 		return sh == nil || (sh.Peer(r.To) != nil && sh.Peer(r.To).Votes())
 	})
 	return c.requests
@@ -167,11 +167,11 @@ func (c *causes) isPaused(scheduler string) bool {
 	return slices.Contains(c.paused, scheduler) || (c.world.pd.settling && scheduler != "repair")
 }
 
-// paint adds the causes to a snapshot. It also hides that stores are unsteady, because they would be avoided for longer
+// paint adds the causes to a survey. It also hides that stores are unsteady, because they would be avoided for longer
 // than a run lasts.
-func (c *causes) paint(snap *cluster.Snapshot) {
-	for i := range snap.Stores {
-		s := &snap.Stores[i]
+func (c *causes) paint(survey *cluster.Survey) {
+	for i := range survey.Stores {
+		s := &survey.Stores[i]
 		s.Conditions, s.Kernel, s.SteadyFor = 0, fmt.Sprint("machine-", s.ID), schedulerSpeed*s.SteadyFor
 		s.Draining, s.DiskLow = s.ID == c.draining, s.ID == c.full
 		s.CapacityBytes, s.AvailableBytes = paintedDiskBytes, paintedDiskBytes
@@ -183,9 +183,9 @@ func (c *causes) paint(snap *cluster.Snapshot) {
 		}
 	}
 	traffic := &pdpb.RouterTraffic{Kernel: fmt.Sprint("machine-", c.near), Rates: map[uint64]float32{}, RatePerSample: 0.1}
-	snap.Origins = cluster.Origins{Routers: []cluster.RouterInfo{{Traffic: traffic}}}
-	for i := range snap.Shards {
-		sh := &snap.Shards[i]
+	survey.Origins = cluster.Origins{Routers: []cluster.RouterInfo{{Traffic: traffic}}}
+	for i := range survey.Shards {
+		sh := &survey.Shards[i]
 		sh.Bytes, sh.Reads, sh.Writes = paintedShardBytes, 100, 0
 		if sh.ID == c.large {
 			sh.Bytes = paintedLargeBytes

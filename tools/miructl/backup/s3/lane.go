@@ -29,7 +29,7 @@ const (
 // files would otherwise undo what large ones need.
 type lane struct {
 	timeout time.Duration
-	// room has laneWidth units, of which each running request holds the cost of its [turn].
+	// room has laneWidth units, of which each running request holds the cost of its [ticket].
 	room *semaphore.Weighted
 
 	mu   sync.Mutex
@@ -39,44 +39,44 @@ type lane struct {
 	strained time.Time
 }
 
-// turn has the conditions of one attempt.
-type turn struct {
+// ticket has the conditions of one attempt.
+type ticket struct {
 	lane *lane
 	cost int64
 	wait time.Duration
 }
 
-// turnKey leads to the turn in the context of a request.
-type turnKey struct{}
+// ticketKey leads to the ticket in the context of a request.
+type ticketKey struct{}
 
 func newLane(timeout time.Duration) *lane {
 	return &lane{timeout: timeout, room: semaphore.NewWeighted(laneWidth), cost: 1, wait: firstWait * timeout}
 }
 
 // enter waits for room, in the order of arrival. The caller must leave again.
-func (l *lane) enter(ctx context.Context) (turn, error) {
+func (l *lane) enter(ctx context.Context) (ticket, error) {
 	for {
 		cost := l.conditions().cost
 		if err := l.room.Acquire(ctx, cost); err != nil {
-			return turn{}, err
+			return ticket{}, err
 		}
 		if now := l.conditions(); now.cost <= cost {
-			return turn{l, cost, now.wait}, nil
+			return ticket{l, cost, now.wait}, nil
 		}
 		l.room.Release(cost) // The lane has narrowed meanwhile.
 	}
 }
 
-func (l *lane) conditions() turn {
+func (l *lane) conditions() ticket {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return turn{l, l.cost, l.wait}
+	return ticket{l, l.cost, l.wait}
 }
 
-func (t turn) leave() { t.lane.room.Release(t.cost) }
+func (t ticket) leave() { t.lane.room.Release(t.cost) }
 
 // tooSlow notes that the request has failed for lack of time. Requests that fail together double the wait only once.
-func (t turn) tooSlow(silence time.Duration) {
+func (t ticket) tooSlow(silence time.Duration) {
 	l := t.lane
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,7 +85,7 @@ func (t turn) tooSlow(silence time.Duration) {
 }
 
 // succeeded notes the longest silence of a request that has succeeded.
-func (t turn) succeeded(silence time.Duration) {
+func (t ticket) succeeded(silence time.Duration) {
 	l := t.lane
 	l.mu.Lock()
 	defer l.mu.Unlock()

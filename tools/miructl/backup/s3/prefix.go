@@ -30,7 +30,7 @@ const (
 	largePartBytes = 36 << 20
 )
 
-// queuedUploadBytes is the size from which an upload needs a turn in its [lane].
+// queuedUploadBytes is the size from which an upload needs a ticket in its [lane].
 const queuedUploadBytes = 1 << 20
 
 // Prefix is a backup.Location that consists of the objects under one prefix of a bucket.

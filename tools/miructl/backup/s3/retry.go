@@ -20,7 +20,7 @@ import (
 var ErrUnreachable = errors.New("cannot reach S3")
 
 // retry runs a request, and repeats it after temporary failures, for as long as the [patience] lasts. If it gives up, it
-// returns the last error with advice for the user. Each attempt takes a turn in the lane, unless that is nil.
+// returns the last error with advice for the user. Each attempt takes a ticket in the lane, unless that is nil.
 //
 // The S3 library's own retries are not enough, because they end after a few seconds. A short outage would then abort
 // a backup that has run for hours.
@@ -53,16 +53,16 @@ func (p *Prefix) retry(ctx context.Context, in *lane, verb, name string, request
 	}
 }
 
-// attempt waits for a turn before the request is signed, because a signature expires.
+// attempt waits for a ticket before the request is signed, because a signature expires.
 func (p *Prefix) attempt(ctx context.Context, in *lane, failed *failures, request func(context.Context) error) error {
 	if in != nil {
 		queued := time.Now()
-		turn, err := in.enter(ctx)
+		ticket, err := in.enter(ctx)
 		if err != nil {
 			return err
 		}
-		defer turn.leave()
-		ctx = context.WithValue(ctx, turnKey{}, turn)
+		defer ticket.leave()
+		ctx = context.WithValue(ctx, ticketKey{}, ticket)
 		failed.since = failed.since.Add(time.Since(queued))
 	}
 	failed.sent = time.Now()

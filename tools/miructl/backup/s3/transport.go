@@ -34,16 +34,16 @@ func isTimeoutStatus(status int) bool {
 	return status == http.StatusRequestTimeout || status == http.StatusGatewayTimeout || status == 524
 }
 
-// watchedTransport ends a request that is silent for the wait of its [turn], and tells the lane how the request has
+// watchedTransport ends a request that is silent for the wait of its [ticket], and tells the lane how the request has
 // fared. A request's total duration is not limited, because a transfer over a slow link may take long.
 type watchedTransport struct {
 	next http.RoundTripper
-	// others sets the wait of the requests that take no turn.
+	// others sets the wait of the requests that take no ticket.
 	others *lane
 }
 
 func (t watchedTransport) RoundTrip(request *http.Request) (*http.Response, error) {
-	ours, found := request.Context().Value(turnKey{}).(turn)
+	ours, found := request.Context().Value(ticketKey{}).(ticket)
 	if !found {
 		ours = t.others.conditions()
 	}
@@ -68,7 +68,7 @@ func (t watchedTransport) RoundTrip(request *http.Request) (*http.Response, erro
 
 // watch measures the silences of one request, and cancels it after one that is too long.
 type watch struct {
-	turn   turn
+	ticket ticket
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
@@ -79,8 +79,8 @@ type watch struct {
 	longest time.Duration
 }
 
-func newWatch(ctx context.Context, t turn) *watch {
-	w := &watch{turn: t, began: time.Now()}
+func newWatch(ctx context.Context, t ticket) *watch {
+	w := &watch{ticket: t, began: time.Now()}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 	w.timer = time.AfterFunc(t.wait, func() { w.cancel(timeoutError{t.wait}) })
 	return w
@@ -92,7 +92,7 @@ func (w *watch) progress() {
 	defer w.mu.Unlock()
 	if !w.began.IsZero() {
 		w.longest, w.began = max(w.longest, time.Since(w.began)), time.Now()
-		w.timer.Reset(w.turn.wait)
+		w.timer.Reset(w.ticket.wait)
 	}
 }
 
@@ -111,7 +111,7 @@ func (w *watch) resume() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.began = time.Now()
-	w.timer.Reset(w.turn.wait)
+	w.timer.Reset(w.ticket.wait)
 }
 
 // failed ends the request, and returns the error for the caller. Any failure after a long silence counts as a timeout,
@@ -120,11 +120,11 @@ func (w *watch) failed(err error) error {
 	defer w.cancel(nil)
 	silence := w.pause()
 	if timeout, expired := errors.AsType[timeoutError](context.Cause(w.ctx)); expired {
-		w.turn.tooSlow(timeout.silence)
+		w.ticket.tooSlow(timeout.silence)
 		return timeout
 	}
-	if silence >= w.turn.lane.timeout && w.ctx.Err() == nil {
-		w.turn.tooSlow(silence)
+	if silence >= w.ticket.lane.timeout && w.ctx.Err() == nil {
+		w.ticket.tooSlow(silence)
 	}
 	return err
 }

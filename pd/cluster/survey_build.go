@@ -16,29 +16,29 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Snapshot returns an immutable copy of the state that placement needs.
-func (v *View) Snapshot(now time.Time) *Snapshot {
+// Survey returns an immutable copy of the state that placement needs.
+func (v *View) Survey(now time.Time) *Survey {
 	v.updateMedianWrite()
-	snap := Snapshot{At: now, Revision: v.revision, Obstacle: v.unsettled(now), BrokenLinks: v.brokenLinks(now)}
-	snap.Settled = snap.Obstacle == ""
-	snap.SplitHazard = v.splitHazard()
-	snap.Origins = v.originsOf(now)
-	snap.WeightScale = v.weightScale
+	survey := Survey{At: now, Revision: v.revision, Obstacle: v.unsettled(now), BrokenLinks: v.brokenLinks(now)}
+	survey.Settled = survey.Obstacle == ""
+	survey.SplitHazard = v.splitHazard()
+	survey.Origins = v.originsOf(now)
+	survey.WeightScale = v.weightScale
 	for _, s := range v.sortedStores() {
-		snap.Stores = append(snap.Stores, v.storeInfo(s, now))
+		survey.Stores = append(survey.Stores, v.storeInfo(s, now))
 	}
-	snap.Shards = make([]ShardInfo, 0, len(v.shards))
+	survey.Shards = make([]ShardInfo, 0, len(v.shards))
 	namespaces := v.namespacesByHash(now)
 	for _, sh := range v.sortedShards() {
-		info := v.shardInfo(sh, snap.BrokenLinks, now)
+		info := v.shardInfo(sh, survey.BrokenLinks, now)
 		info.Split.Namespaces = namespacesIn(namespaces, info.Split.Range)
-		snap.Shards = append(snap.Shards, info)
+		survey.Shards = append(survey.Shards, info)
 	}
-	return NewSnapshot(snap)
+	return NewSurvey(survey)
 }
 
-// SnapshotIf returns the Snapshot that the cluster would have after a change of a registered store's record.
-func (v *View) SnapshotIf(id ident.StoreID, change func(*metapb.Store) error, now time.Time) (*Snapshot, error) {
+// SurveyIf returns the Survey that the cluster would have after a change of a registered store's record.
+func (v *View) SurveyIf(id ident.StoreID, change func(*metapb.Store) error, now time.Time) (*Survey, error) {
 	s := v.stores[id]
 	actual, supposed := s.record, proto.CloneOf(s.record)
 	if err := change(supposed); err != nil {
@@ -46,7 +46,7 @@ func (v *View) SnapshotIf(id ident.StoreID, change func(*metapb.Store) error, no
 	}
 	s.record = supposed
 	defer func() { s.record = actual }()
-	return v.Snapshot(now), nil
+	return v.Survey(now), nil
 }
 
 // unsettled returns the reason why scheduling must wait in the whole cluster, or "" if the schedulers may plan.
@@ -244,5 +244,5 @@ func (v *View) outsiders(sh *shard, leader *pdpb.ReplicaReport, now time.Time) (
 	return waiting, removed
 }
 
-// AwaitsReports is the value of Snapshot.Obstacle while a new leading driver waits for the stores' first reports.
+// AwaitsReports is the value of Survey.Obstacle while a new leading driver waits for the stores' first reports.
 const AwaitsReports = "not all stores have reported to this placement driver yet"

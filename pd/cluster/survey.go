@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Snapshot is the state of the cluster that placement needs, at one moment. It is immutable and
+// Survey is the state of the cluster that placement needs, at one moment. It is immutable and
 // may be read without the view's lock.
-type Snapshot struct {
+type Survey struct {
 	At time.Time
 	// Revision is the number of this placement driver's current term as leader. Each new leader has a higher number.
 	Revision uint64
@@ -37,7 +37,7 @@ type Snapshot struct {
 	place []int32
 }
 
-// StoreInfo describes one store in a Snapshot of the cluster.
+// StoreInfo describes one store in a Survey.
 type StoreInfo struct {
 	ID    ident.StoreID
 	State metapb.StoreState
@@ -79,7 +79,7 @@ type StoreInfo struct {
 	FirstPages, Overloads uint64
 }
 
-// ShardInfo describes one shard in a Snapshot of the cluster.
+// ShardInfo describes one shard in a Survey.
 type ShardInfo struct {
 	ID         ident.ShardID
 	Generation uint32
@@ -136,36 +136,36 @@ const (
 	InSync
 )
 
-// NewSnapshot completes a Snapshot with the table for looking up stores by ID. The stores must be sorted by ID.
-func NewSnapshot(snap Snapshot) *Snapshot {
-	if n := len(snap.Stores); n > 0 {
-		snap.place = make([]int32, snap.Stores[n-1].ID+1)
+// NewSurvey completes a Survey with the table for looking up stores by ID. The stores must be sorted by ID.
+func NewSurvey(survey Survey) *Survey {
+	if n := len(survey.Stores); n > 0 {
+		survey.place = make([]int32, survey.Stores[n-1].ID+1)
 	}
-	for i := range snap.Stores {
-		snap.place[snap.Stores[i].ID] = int32(i) + 1
+	for i := range survey.Stores {
+		survey.place[survey.Stores[i].ID] = int32(i) + 1
 	}
-	return &snap
+	return &survey
 }
 
 // Place is the index of a store in Stores, -1 if there is none.
-func (snap *Snapshot) Place(id ident.StoreID) int {
-	if uint64(id) >= uint64(len(snap.place)) {
+func (survey *Survey) Place(id ident.StoreID) int {
+	if uint64(id) >= uint64(len(survey.place)) {
 		return -1
 	}
-	return int(snap.place[id]) - 1
+	return int(survey.place[id]) - 1
 }
 
 // Store returns the store with the given ID, or nil if there is none.
-func (snap *Snapshot) Store(id ident.StoreID) *StoreInfo {
-	if i := snap.Place(id); i >= 0 {
-		return &snap.Stores[i]
+func (survey *Survey) Store(id ident.StoreID) *StoreInfo {
+	if i := survey.Place(id); i >= 0 {
+		return &survey.Stores[i]
 	}
 	return nil
 }
 
 // Index is the index of a shard in Shards, -1 if there is none.
-func (snap *Snapshot) Index(id ident.ShardID) int {
-	i, found := slices.BinarySearchFunc(snap.Shards, id, func(sh ShardInfo, id ident.ShardID) int { return cmp.Compare(sh.ID, id) })
+func (survey *Survey) Index(id ident.ShardID) int {
+	i, found := slices.BinarySearchFunc(survey.Shards, id, func(sh ShardInfo, id ident.ShardID) int { return cmp.Compare(sh.ID, id) })
 	if !found {
 		return -1
 	}
@@ -173,17 +173,17 @@ func (snap *Snapshot) Index(id ident.ShardID) int {
 }
 
 // Shard returns the shard with the given ID, or nil if there is none.
-func (snap *Snapshot) Shard(id ident.ShardID) *ShardInfo {
-	if i := snap.Index(id); i >= 0 {
-		return &snap.Shards[i]
+func (survey *Survey) Shard(id ident.ShardID) *ShardInfo {
+	if i := survey.Index(id); i >= 0 {
+		return &survey.Shards[i]
 	}
 	return nil
 }
 
 // Hosts counts the stores that can be given replicas, including stores that are only temporarily unavailable.
-func (snap *Snapshot) Hosts() (n int) {
-	for i := range snap.Stores {
-		if snap.Stores[i].MayHost() {
+func (survey *Survey) Hosts() (n int) {
+	for i := range survey.Stores {
+		if survey.Stores[i].MayHost() {
 			n++
 		}
 	}

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// snapshotLife is how long the cluster's state is cached after it was fetched. A browser polls once a second.
+	// stateLife is how long the cluster's state is cached after it was fetched. A browser polls once a second.
 	// This value is slightly shorter, so that each poll gets a newer state.
-	snapshotLife = 900 * time.Millisecond
+	stateLife = 900 * time.Millisecond
 	// fetchTimeout bounds one fetch from the placement driver. If the first driver does not respond, this timeout
 	// still leaves time to ask a second driver.
 	fetchTimeout = 3 * time.Second
@@ -33,23 +33,23 @@ const (
 	pastOperations = 20
 )
 
-// snapshots caches the state of the cluster for the web console. It fetches the state only when a browser asks for it
+// stateCache caches the state of the cluster for the web console. It fetches the state only when a browser asks for it
 // and the cached state is too old. All browsers share one fetch and its encoded result, so more browsers add no load
 // on the placement driver.
-type snapshots struct {
+type stateCache struct {
 	driver  Driver
 	traffic *traffic
 	now     func() time.Time
 
 	fetching singleflight.Group
-	latest   atomic.Pointer[snapshot]
+	latest   atomic.Pointer[cachedState]
 	// counters holds samples of the shards' request counts over the last rateWindow, oldest first. Each fetch of the
 	// cluster's state adds one sample. Only the goroutine that is fetching may use this field.
 	counters []countersAt
 }
 
-// snapshot is the result of one fetch of the cluster's state. It is immutable.
-type snapshot struct {
+// cachedState is the result of one fetch of the cluster's state. It is immutable.
+type cachedState struct {
 	at      time.Time
 	state   *state // the last state that was fetched successfully, or nil
 	encoded compressible
@@ -71,16 +71,16 @@ type document struct {
 }
 
 func (c *Console) cluster(call *call) *kvpb.ErrorDetail {
-	s, d := c.snapshots.get()
+	s, d := c.stateCache.get()
 	if d != nil {
 		return d
 	}
 	return call.send(s.encoded.negotiate(call.r))
 }
 
-func (s *snapshots) get() (*snapshot, *kvpb.ErrorDetail) {
+func (s *stateCache) get() (*cachedState, *kvpb.ErrorDetail) {
 	fetched, err, _ := s.fetching.Do("", func() (any, error) {
-		if last := s.latest.Load(); last != nil && s.now().Sub(last.at) < snapshotLife {
+		if last := s.latest.Load(); last != nil && s.now().Sub(last.at) < stateLife {
 			return last, nil
 		}
 		return s.refresh()
@@ -88,10 +88,10 @@ func (s *snapshots) get() (*snapshot, *kvpb.ErrorDetail) {
 	if err != nil {
 		return nil, kvpb.Detail(kvpb.Reason_REASON_FAULT, "%v", err)
 	}
-	return fetched.(*snapshot), nil
+	return fetched.(*cachedState), nil
 }
 
-func (s *snapshots) refresh() (*snapshot, error) {
+func (s *stateCache) refresh() (*cachedState, error) {
 	var doc document
 	answers, err := s.fetch()
 	now := s.now()
@@ -109,7 +109,7 @@ func (s *snapshots) refresh() (*snapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode the state of the cluster: %w", err)
 	}
-	next := &snapshot{at: now, state: doc.State, encoded: compress(encoded)}
+	next := &cachedState{at: now, state: doc.State, encoded: compress(encoded)}
 	s.latest.Store(next)
 	return next, nil
 }
@@ -125,7 +125,7 @@ type answers struct {
 
 // fetch asks the placement driver for the state of the cluster. Several HTTP requests may share the result. So fetch
 // uses its own context, and one canceled request cannot make the others fail.
-func (s *snapshots) fetch() (answers, error) {
+func (s *stateCache) fetch() (answers, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
 	var a answers
@@ -161,7 +161,7 @@ func (s *snapshots) fetch() (answers, error) {
 
 // rates returns the shards' request rates. It saves the current request counts as a sample, and compares them with
 // the oldest sample within rateWindow. It returns nil if the two samples are less than minRateWindow apart.
-func (s *snapshots) rates(shards []*pdpb.ShardStatus, now time.Time) *adminview.Hot {
+func (s *stateCache) rates(shards []*pdpb.ShardStatus, now time.Time) *adminview.Hot {
 	s.counters = slices.DeleteFunc(s.counters, func(c countersAt) bool { return now.Sub(c.at) > rateWindow })
 	served := adminview.ServedOf(shards)
 	s.counters = append(s.counters, countersAt{now, served})

@@ -23,13 +23,13 @@ func painted(t *testing.T) *world {
 	return w
 }
 
-func TestASnapshotShowsWhatPlacementNeeds(t *testing.T) {
+func TestASurveyShowsWhatPlacementNeeds(t *testing.T) {
 	w := painted(t)
-	snap := w.Snapshot(w.now)
-	if !snap.Settled || len(snap.Stores) != 3 || len(snap.Shards) != 2 || snap.Revision != 9 {
-		t.Fatalf("%+v", snap)
+	survey := w.Survey(w.now)
+	if !survey.Settled || len(survey.Stores) != 3 || len(survey.Shards) != 2 || survey.Revision != 9 {
+		t.Fatalf("%+v", survey)
 	}
-	sh := snap.Shard(1)
+	sh := survey.Shard(1)
 	if sh.Leader != ident.PeerID(reserved(1, 1).Peer) || sh.Bytes != 77 || sh.Conf != 1 || sh.Joint || sh.Blocked != "" || len(sh.Hosts) != 3 {
 		t.Errorf("shard 1 is %+v", sh)
 	}
@@ -38,33 +38,33 @@ func TestASnapshotShowsWhatPlacementNeeds(t *testing.T) {
 			t.Errorf("on store %v: %+v", store, peer)
 		}
 	}
-	if snap.Shard(9) != nil || snap.Store(9) != nil || snap.Store(0) != nil {
+	if survey.Shard(9) != nil || survey.Store(9) != nil || survey.Store(0) != nil {
 		t.Error("it shows what there is not")
 	}
 }
 
-func TestASnapshotShowsSilentStores(t *testing.T) {
+func TestASurveyShowsSilentStores(t *testing.T) {
 	w := painted(t)
 	for range 7 {
 		w.pass(time.Second)
 		for _, s := range []int{1, 2} {
 			w.report(s, false)
 		}
-		w.Snapshot(w.now)
+		w.Survey(w.now)
 	}
-	snap := w.Snapshot(w.now)
-	if s := snap.Store(3); s.Connected() || s.Gone() || s.State != metapb.StoreState_STORE_STATE_DISCONNECTED {
+	survey := w.Survey(w.now)
+	if s := survey.Store(3); s.Connected() || s.Gone() || s.State != metapb.StoreState_STORE_STATE_DISCONNECTED {
 		t.Errorf("store 3 is %+v", s)
 	}
-	if peer := snap.Shard(1).Peer(3); peer.Live || peer.Away != 0 {
+	if peer := survey.Shard(1).Peer(3); peer.Live || peer.Away != 0 {
 		t.Errorf("its replica is %+v", peer)
 	}
 	w.SetDownAfter(2 * time.Second)
-	if s := w.Snapshot(w.now).Store(3); !s.Gone() {
+	if s := w.Survey(w.now).Store(3); !s.Gone() {
 		t.Errorf("with a shorter timeout store 3 is %+v", s)
 	}
 	w.report(3, true, running(1, 3, 1, 1))
-	if peer := w.Snapshot(w.now).Shard(1).Peer(3); !peer.Live || peer.Away != 0 {
+	if peer := w.Survey(w.now).Shard(1).Peer(3); !peer.Live || peer.Away != 0 {
 		t.Errorf("back again it is %+v", peer)
 	}
 }
@@ -89,9 +89,9 @@ func TestAVoterThatHoldsUpARemovalIsStalledAfterAWhile(t *testing.T) {
 			report(1, 20, 20)
 			report(2, 20, 20)
 			report(3, c.conf, c.durable)
-			w.Snapshot(w.now)
+			w.Survey(w.now)
 		}
-		sh := w.Snapshot(w.now).Shard(1)
+		sh := w.Survey(w.now).Shard(1)
 		if p := sh.Peer(3); p.Stalled != c.stalled || !p.CaughtUp || sh.Peer(1).Stalled || sh.Peer(2).Stalled {
 			t.Errorf("after %+v the members are %+v", c, sh.Peers)
 		}
@@ -108,9 +108,9 @@ func TestAReplicaIsMissingOnlyWhileItsStoreIsConnected(t *testing.T) {
 			for _, s := range reporting {
 				w.report(s, false)
 			}
-			w.Snapshot(w.now)
+			w.Survey(w.now)
 		}
-		return w.Snapshot(w.now).Shard(1).Peer(3).Away
+		return w.Survey(w.now).Shard(1).Peer(3).Away
 	}
 	if away := look(60, 1, 2); away != 0 {
 		t.Errorf("missed for %v on a store that is away", away)
@@ -127,11 +127,11 @@ func TestAReplicaIsMissingOnlyWhileItsStoreIsConnected(t *testing.T) {
 	}
 }
 
-func TestASnapshotOmitsASilentLeader(t *testing.T) {
+func TestASurveyOmitsASilentLeader(t *testing.T) {
 	w := painted(t)
 	w.pass(6 * time.Second)
 	w.report(2, false)
-	if sh := w.Snapshot(w.now).Shard(1); sh.Leader != 0 {
+	if sh := w.Survey(w.now).Shard(1); sh.Leader != 0 {
 		t.Errorf("led by %v, of which nothing was heard", sh.Leader)
 	}
 }
@@ -141,8 +141,8 @@ func TestNothingIsPlannedAfterEtcdLosesData(t *testing.T) {
 	r := running(2, 2, 2, 9)
 	r.Epoch.Generation = 2 // only generation 1 was recorded
 	w.report(2, false, r)
-	if snap := w.Snapshot(w.now); snap.Settled || snap.Obstacle == "" || snap.Shard(2).Blocked == "" {
-		t.Errorf("settled %v, %q", snap.Settled, snap.Obstacle)
+	if survey := w.Survey(w.now); survey.Settled || survey.Obstacle == "" || survey.Shard(2).Blocked == "" {
+		t.Errorf("settled %v, %q", survey.Settled, survey.Obstacle)
 	}
 }
 
@@ -158,18 +158,18 @@ func TestANewTermWaitsForAllReportsOrATimeout(t *testing.T) {
 		young.ApplyShard(sh.record, w.now)
 	}
 	young.SetBootstrapped()
-	if snap := young.Snapshot(w.now); snap.Settled || snap.Shard(1).Blocked == "" {
-		t.Errorf("settled at once: %+v", snap)
+	if survey := young.Survey(w.now); survey.Settled || survey.Shard(1).Blocked == "" {
+		t.Errorf("settled at once: %+v", survey)
 	}
-	if snap := young.Snapshot(w.now.Add(settleTime + time.Second)); !snap.Settled || snap.Shard(1).Blocked == "" {
-		t.Errorf("after a while: %+v", snap)
+	if survey := young.Survey(w.now.Add(settleTime + time.Second)); !survey.Settled || survey.Shard(1).Blocked == "" {
+		t.Errorf("after a while: %+v", survey)
 	}
 	for i := 1; i <= 3; i++ {
 		session, _ := young.Connect(identity(i, 1))
 		_ = young.ApplyReport(session, &pdpb.StoreReport{Full: true, Replicas: list(running(1, i, 1, 1))}, w.now)
 	}
-	if snap := young.Snapshot(w.now); !snap.Settled || snap.Shard(1).Blocked != "" {
-		t.Errorf("after all reports: %+v", snap)
+	if survey := young.Survey(w.now); !survey.Settled || survey.Shard(1).Blocked != "" {
+		t.Errorf("after all reports: %+v", survey)
 	}
 }
 
@@ -182,11 +182,11 @@ func TestAdminLabelsOverrideStoreLabels(t *testing.T) {
 	record.Weight = &weight
 	record.State = metapb.StoreState_STORE_STATE_DRAINING
 	w.ApplyStore(record, 100)
-	s := w.Snapshot(w.now).Store(1)
+	s := w.Survey(w.now).Store(1)
 	if len(s.Labels) != 2 || s.Labels["zone"] != "b" || s.Labels["host"] != "h" || s.Weight != 0 || !s.Draining {
 		t.Errorf("store 1 is %+v", s)
 	}
-	if w.Snapshot(w.now).Store(2).Weight != 1 {
+	if w.Survey(w.now).Store(2).Weight != 1 {
 		t.Error("a store has no weight unless an administrator gave it one")
 	}
 }
@@ -194,18 +194,18 @@ func TestAdminLabelsOverrideStoreLabels(t *testing.T) {
 func TestAFlappingStoreIsTemporarilyUnsteady(t *testing.T) {
 	w := newWorld(t)
 	for range 2 {
-		if w.Snapshot(w.now).Store(2).Conditions.Has(fitness.Unsteady) {
+		if w.Survey(w.now).Store(2).Conditions.Has(fitness.Unsteady) {
 			t.Fatal("unsteady after a restart or two")
 		}
 		w.pass(3 * time.Second)
 		w.connect(2, 1)
 		w.report(2, true)
 	}
-	if !w.Snapshot(w.now).Store(2).Conditions.Has(fitness.Unsteady) {
+	if !w.Survey(w.now).Store(2).Conditions.Has(fitness.Unsteady) {
 		t.Error("steady, though it came three times in 6 s")
 	}
 	w.pass(flapTime)
-	if w.Snapshot(w.now).Store(2).Conditions.Has(fitness.Unsteady) {
+	if w.Survey(w.now).Store(2).Conditions.Has(fitness.Unsteady) {
 		t.Error("unsteady for ever")
 	}
 }
@@ -218,7 +218,7 @@ func TestARepeatedlyUnresponsiveStoreIsUnsteady(t *testing.T) {
 			w.pass(time.Second)
 			w.report(2, false)
 		}
-		return w.Snapshot(w.now).Store(2).Conditions.Has(fitness.Unsteady)
+		return w.Survey(w.now).Store(2).Conditions.Has(fitness.Unsteady)
 	}
 	runs(61)
 	for range 3 {
@@ -241,11 +241,11 @@ func TestAStoreIsAbsentOnceItsStreamEnds(t *testing.T) {
 	w.connect(2, 1)
 	w.report(2, true)
 	w.Hangup(old) // it speaks no more for the store
-	if w.Snapshot(w.now).Store(2).Absent {
+	if w.Survey(w.now).Store(2).Absent {
 		t.Error("an old stream's end counts")
 	}
 	w.Hangup(w.sessions[2])
-	if !w.Snapshot(w.now).Store(2).Absent {
+	if !w.Survey(w.now).Store(2).Absent {
 		t.Error("not absent")
 	}
 	if !w.stores[2].hasFullReport {
@@ -263,9 +263,9 @@ func TestASlowStoreIsDetectedAndRecovers(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			w.Snapshot(w.now)
+			w.Survey(w.now)
 		}
-		return w.Snapshot(w.now).Store(3).Conditions.Has(fitness.SlowerThanOthers)
+		return w.Survey(w.now).Store(3).Conditions.Has(fitness.SlowerThanOthers)
 	}
 	for _, c := range []struct {
 		micros [3]uint64
@@ -288,8 +288,8 @@ func TestAStoreReportsItsReplicaLimit(t *testing.T) {
 	if err := w.ApplyReport(w.sessions[1], &pdpb.StoreReport{Stats: &pdpb.StoreStats{MaxReplicas: 8}}, w.now); err != nil {
 		t.Fatal(err)
 	}
-	w.wants(w.Snapshot(w.now).Store(1).MaxReplicas, 8)
-	w.wants(w.Snapshot(w.now).Store(2).MaxReplicas, 0)
+	w.wants(w.Survey(w.now).Store(1).MaxReplicas, 8)
+	w.wants(w.Survey(w.now).Store(2).MaxReplicas, 0)
 }
 
 func TestTrafficComesFromLeaderReports(t *testing.T) {
@@ -303,20 +303,20 @@ func TestTrafficComesFromLeaderReports(t *testing.T) {
 		r.WritesServed, r.ReadsServed = served, 2*served
 		w.report(1, false, r)
 	}
-	if sh := w.Snapshot(w.now).Shard(1); sh.Writes < 450 || sh.Writes > 550 || sh.Reads < 900 || sh.Reads > 1100 {
+	if sh := w.Survey(w.now).Shard(1); sh.Writes < 450 || sh.Writes > 550 || sh.Reads < 900 || sh.Reads > 1100 {
 		t.Errorf("%v writes/s, %v reads/s", sh.Writes, sh.Reads)
 	}
 	r := running(1, 1, 1, 1) // its process restarted
 	w.pass(time.Second)
 	w.report(1, false, r)
-	if sh := w.Snapshot(w.now).Shard(1); sh.Writes > 550 {
+	if sh := w.Survey(w.now).Shard(1); sh.Writes > 550 {
 		t.Errorf("%v writes/s after the counters restarted", sh.Writes)
 	}
 	for range 60 { // an idle replica is not listed again
 		w.pass(time.Second)
 		w.report(1, false)
 	}
-	if sh := w.Snapshot(w.now).Shard(1); sh.Heat() > 10 {
+	if sh := w.Survey(w.now).Shard(1); sh.Heat() > 10 {
 		t.Errorf("%v requests/s after a minute without any", sh.Heat())
 	}
 }
@@ -332,7 +332,7 @@ func TestARemovedStoreCannotReport(t *testing.T) {
 	if _, err := w.Connect(identity(3, 1)); err == nil {
 		t.Error("it could connect")
 	}
-	if s := w.Snapshot(w.now).Store(3); !s.Gone() {
+	if s := w.Survey(w.now).Store(3); !s.Gone() {
 		t.Errorf("store 3 is %+v", s)
 	}
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// BenchmarkSnapshot copies 1,000 stores and 10,000 shards.
-func BenchmarkSnapshot(b *testing.B) {
+// BenchmarkSurvey copies 1,000 stores and 10,000 shards.
+func BenchmarkSurvey(b *testing.B) {
 	now := time.Unix(1_000_000, 0)
 	v, _ := bigView(b, now)
 	b.ReportAllocs()
 	for b.Loop() {
-		if snap := v.Snapshot(now); !snap.Settled || snap.Shards[0].Leader == 0 {
+		if survey := v.Survey(now); !survey.Settled || survey.Shards[0].Leader == 0 {
 			b.Fatal("not the snapshot of a running cluster")
 		}
 	}

@@ -6,14 +6,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// snapshot is an immutable copy of a space's tree. The embedded view provides the reference count.
-type snapshot struct {
+// fixedView is an immutable copy of a space's tree. The embedded view provides the reference count.
+type fixedView struct {
 	*view
 	keys *btree.Map[string, string]
 }
 
-// Snapshot takes a snapshot of the current content of a space.
-func (e *Engine) Snapshot(s engine.Space) (engine.Snapshot, error) {
+// FixedView returns a fixed view of the current content of a space.
+func (e *Engine) FixedView(s engine.Space) (engine.FixedView, error) {
 	// Take the write lock, because copying the tree also modifies the original, to mark it as copy-on-write.
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -24,10 +24,10 @@ func (e *Engine) Snapshot(s engine.Space) (engine.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return snapshot{newView(e, sp), sp.keys.Copy()}, nil
+	return fixedView{newView(e, sp), sp.keys.Copy()}, nil
 }
 
-func (s snapshot) Get(key []byte) ([]byte, bool, error) {
+func (s fixedView) Get(key []byte) ([]byte, bool, error) {
 	value, ok := s.keys.Get(string(key))
 	if err := s.usable(); err != nil || !ok {
 		return nil, false, err
@@ -35,7 +35,7 @@ func (s snapshot) Get(key []byte) ([]byte, bool, error) {
 	return []byte(value), true, nil
 }
 
-func (s snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
+func (s fixedView) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	if err := s.usable(); err != nil {
 		return nil, err
 	}

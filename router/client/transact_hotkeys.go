@@ -23,9 +23,9 @@ type hotKeys struct {
 
 type hotKey struct {
 	key string
-	// The channel "turn" acts as a lock, so that one Transact call at a time works on the key. Sending to the channel
+	// lock lets one Transact call at a time work on the key. Sending to the channel
 	// takes the lock. The lock is fair, because Go wakes blocked senders in order.
-	turn chan struct{}
+	lock chan struct{}
 	// This counts the Transact calls that are working on the key or waiting for their turn. It is guarded by
 	// hotKeys.mu.
 	calls int
@@ -42,7 +42,7 @@ func (h *hotKeys) join(key string) *hotKey {
 	defer h.mu.Unlock()
 	k := h.keys[key]
 	if k == nil {
-		k = &hotKey{key: key, turn: make(chan struct{}, 1)}
+		k = &hotKey{key: key, lock: make(chan struct{}, 1)}
 		if h.keys == nil {
 			h.keys = map[string]*hotKey{}
 		}
@@ -61,9 +61,9 @@ func (h *hotKeys) leave(k *hotKey) {
 	}
 }
 
-// The type "turns" holds the locks of one Transact call. A client has an in-memory lock for each contended key, so
+// keyLocks holds the locks of one Transact call. A client has an in-memory lock for each contended key, so
 // that its Transact calls take turns on that key. These locks do not affect other clients.
-type turns struct {
+type keyLocks struct {
 	keys *hotKeys
 	held []*hotKey
 }
@@ -71,13 +71,13 @@ type turns struct {
 // await waits until it is this Transact call's turn on all the given keys, by taking each key's in-memory lock. If
 // "patience" runs out, it releases all locks. It reports whether the call now holds any lock. The keys must be
 // sorted, so that two calls cannot deadlock.
-func (t *turns) await(ctx context.Context, keys []string, patience time.Duration) bool {
+func (t *keyLocks) await(ctx context.Context, keys []string, patience time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for _, key := range keys {
 		k := t.keys.join(key)
 		select {
-		case k.turn <- struct{}{}:
+		case k.lock <- struct{}{}:
 			t.held = append(t.held, k)
 		case <-ctx.Done():
 			t.keys.leave(k)
@@ -88,9 +88,9 @@ func (t *turns) await(ctx context.Context, keys []string, patience time.Duration
 	return len(t.held) > 0
 }
 
-func (t *turns) end() {
+func (t *keyLocks) end() {
 	for _, k := range t.held {
-		<-k.turn
+		<-k.lock
 		t.keys.leave(k)
 	}
 	t.held = nil

@@ -18,11 +18,11 @@ import (
 )
 
 // spooled describes one collection that an import has read and saved in temporary files. The collection's elements
-// are stored separately, in Snapshot.pieces.
+// are stored separately, in Dataset.pieces.
 type spooled struct {
 	Key      []byte
 	ExpiryMs int64 // the expiry time in ms since 1970, or 0 for never
-	// At is the offset in the file Snapshot.pieces at which the collection's elements begin.
+	// At is the offset in the file Dataset.pieces at which the collection's elements begin.
 	At     int64
 	Digest bulk.Digest
 	// Small is set if the collection is stored as a single chunk of at most smallBytes. Several small collections are
@@ -42,7 +42,7 @@ func (c spooled) expiry() time.Time {
 }
 
 // collections yields a description of each collection that the import has saved in its temporary files.
-func (s *Snapshot) collections() iter.Seq2[spooled, error] {
+func (s *Dataset) collections() iter.Seq2[spooled, error] {
 	return func(yield func(spooled, error) bool) {
 		decoder := gob.NewDecoder(io.NewSectionReader(s.index, 0, math.MaxInt64))
 		for {
@@ -55,11 +55,11 @@ func (s *Snapshot) collections() iter.Seq2[spooled, error] {
 	}
 }
 
-// builder saves the elements of one imported collection in the snapshot's temporary file, in chunks that are called
-// pieces. Only builder.finish adds the collection to the snapshot. So it is safe to abandon a builder, which just
+// builder saves the elements of one imported collection in the dataset's temporary file, in chunks that are called
+// pieces. Only builder.finish adds the collection to the dataset. So it is safe to abandon a builder, which just
 // leaves unused bytes in the file.
 type builder struct {
-	to    *Snapshot
+	to    *Dataset
 	about spooled
 	piece collection.Piece
 	bytes int64
@@ -72,7 +72,7 @@ type uncarriable string
 
 func (u uncarriable) Error() string { return string(u) }
 
-func (s *Snapshot) begin(key string, t collection.Type, expiryMs int64) *builder {
+func (s *Dataset) begin(key string, t collection.Type, expiryMs int64) *builder {
 	return &builder{
 		to: s, about: spooled{Key: slices.Concat(s.keyPrefix, []byte(key)), ExpiryMs: expiryMs, At: s.pieces.End},
 		piece: collection.Piece{Type: t}, bytes: int64(len(key)),
@@ -178,5 +178,5 @@ func (b *builder) noteIfLarge() {
 	}
 }
 
-// pieces reads the collection's elements from the snapshot's temporary file, and yields them in chunks.
-func (c spooled) pieces(s *Snapshot) iter.Seq2[client.Piece, error] { return s.pieces.Pieces(c.At) }
+// pieces reads the collection's elements from the dataset's temporary file, and yields them in chunks.
+func (c spooled) pieces(s *Dataset) iter.Seq2[client.Piece, error] { return s.pieces.Pieces(c.At) }

@@ -20,7 +20,7 @@ const timeout = time.Minute
 
 // taken is what a source gave.
 type taken struct {
-	*Snapshot
+	*Dataset
 	keys map[string]kvtext.Record
 	list string
 }
@@ -100,7 +100,7 @@ type entries []entry
 
 func (entries) Changed(context.Context) (bool, error) { return false, nil }
 func (entries) Close()                                {}
-func (all entries) Read(_ context.Context, _ string, to *Snapshot) (err error) {
+func (all entries) Read(_ context.Context, _ string, to *Dataset) (err error) {
 	for _, e := range all {
 		err = errors.Join(err, to.add(e))
 	}
@@ -143,10 +143,10 @@ func TestTheComparisonFindsALostKeyAndALostExpiry(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		target := Target{Cluster: &faultyCluster{}, KeepExisting: keep}
 		var written Progress
-		if _, err := target.Write(t.Context(), got.Snapshot, &written); err != nil || written.Expired.Load() != 1 {
+		if _, err := target.Write(t.Context(), got.Dataset, &written); err != nil || written.Expired.Load() != 1 {
 			t.Fatalf("%d expired: %v", written.Expired.Load(), err)
 		}
-		found, err := target.Compare(t.Context(), got.Snapshot, new(Progress))
+		found, err := target.Compare(t.Context(), got.Dataset, new(Progress))
 		if err != nil || len(found) != 2 || string(found[0].Key) != "lost" || string(found[1].Key) != "expiring" {
 			t.Errorf("differences %+v: %v", found, err)
 		}

@@ -52,8 +52,8 @@ type DatabaseKeys struct {
 	Keys     int64 `json:"keys"`
 }
 
-// Snapshot holds the keys and values that an import has read, in temporary files. Only one goroutine may fill it.
-type Snapshot struct {
+// Dataset holds the keys and values that an import has read, in temporary files. Only one goroutine may fill it.
+type Dataset struct {
 	Summary
 
 	// These are the import's three temporary files:
@@ -88,12 +88,12 @@ type entry struct {
 // Take reads the keys to import from a source, and saves them in temporary files. If the cluster cannot hold an item,
 // Take writes the line "reason<TAB>name" to "list". To show progress, it increments "seen" for each key and each
 // collection element.
-func Take(ctx context.Context, from Source, prefix string, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
-	return newSnapshot(list, seen, func(s *Snapshot) error { return from.Read(ctx, prefix, s) })
+func Take(ctx context.Context, from Source, prefix string, list io.Writer, seen *atomic.Int64) (*Dataset, error) {
+	return newDataset(list, seen, func(s *Dataset) error { return from.Read(ctx, prefix, s) })
 }
 
-func newSnapshot(list io.Writer, seen *atomic.Int64, read func(*Snapshot) error) (*Snapshot, error) {
-	s := &Snapshot{omitted: NewOmissions(list), seen: seen}
+func newDataset(list io.Writer, seen *atomic.Int64, read func(*Dataset) error) (*Dataset, error) {
+	s := &Dataset{omitted: NewOmissions(list), seen: seen}
 	if err := s.fill(read); err != nil {
 		s.Close()
 		return nil, err
@@ -101,7 +101,7 @@ func newSnapshot(list io.Writer, seen *atomic.Int64, read func(*Snapshot) error)
 	return s, nil
 }
 
-func (s *Snapshot) fill(read func(*Snapshot) error) (err error) {
+func (s *Dataset) fill(read func(*Dataset) error) (err error) {
 	for _, file := range []**bulk.Spool{&s.strings, &s.index, &s.pieces} {
 		if *file, err = bulk.NewSpool(); err != nil {
 			return temporaryFileError(err)
@@ -118,7 +118,7 @@ func (s *Snapshot) fill(read func(*Snapshot) error) (err error) {
 }
 
 // Close removes the temporary files that hold the imported keys.
-func (s *Snapshot) Close() {
+func (s *Dataset) Close() {
 	for _, file := range []*bulk.Spool{s.strings, s.index, s.pieces} {
 		if file != nil {
 			file.Close()
@@ -134,7 +134,7 @@ func temporaryFileError(err error) error {
 }
 
 // warn keeps a warning for the user, unless it is empty or repeated.
-func (s *Snapshot) warn(text string) {
+func (s *Dataset) warn(text string) {
 	if text != "" && !slices.Contains(s.warnings, text) {
 		s.warnings = append(s.warnings, text)
 	}
@@ -144,7 +144,7 @@ var omittedValue = fmt.Sprintf("value over %d MiB", command.MaxValue>>20)
 
 // admit reports whether a key and its value are within Miruvor's size limits. If not, the key is recorded as left
 // out.
-func (s *Snapshot) admit(key string, valueBytes int64) bool {
+func (s *Dataset) admit(key string, valueBytes int64) bool {
 	switch {
 	case key == "":
 		s.omit("empty key", key)
@@ -158,12 +158,12 @@ func (s *Snapshot) admit(key string, valueBytes int64) bool {
 	return false
 }
 
-func (s *Snapshot) omit(kind, name string) {
+func (s *Dataset) omit(kind, name string) {
 	s.seen.Add(1)
 	s.omitted.Add(kind+s.kindSuffix, name)
 }
 
-func (s *Snapshot) add(e entry) error {
+func (s *Dataset) add(e entry) error {
 	if !s.admit(string(e.Key), int64(len(e.Value))) {
 		return nil
 	}
@@ -172,7 +172,7 @@ func (s *Snapshot) add(e entry) error {
 	return temporaryFileError(s.encoder.Encode(e))
 }
 
-func (s *Snapshot) count(bytes, expiryMs int64) {
+func (s *Dataset) count(bytes, expiryMs int64) {
 	s.seen.Add(1)
 	s.Keys++
 	s.Bytes += bytes
@@ -200,7 +200,7 @@ type records struct {
 	anyExpiry bool
 }
 
-func (s *Snapshot) records() *records {
+func (s *Dataset) records() *records {
 	return &records{decoder: gob.NewDecoder(io.NewSectionReader(s.strings, 0, math.MaxInt64))}
 }
 

@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
-// Snapshot is a copy of a namespace's keys and values in temporary files. An export fills it completely before it
+// Dataset is a copy of a namespace's keys and values in temporary files. An export fills it completely before it
 // writes anything to Redis.
-type Snapshot struct {
+type Dataset struct {
 	importer.Summary
 
 	source Source
@@ -41,7 +41,7 @@ type entry struct {
 	Partial bool
 
 	// At is the file offset of this collection's first element. The elements of all collections are in one temporary
-	// file, which Snapshot.pieces refers to.
+	// file, which Dataset.pieces refers to.
 	At              int64
 	Elements, Bytes int64
 	// FieldExpiryMs is the earliest expiry of a hash's fields, or 0.
@@ -55,7 +55,7 @@ func (e entry) expiresBy(t time.Time) bool {
 
 func passed(expiryMs int64, now time.Time) bool { return expiryMs != 0 && expiryMs <= now.UnixMilli() }
 
-func newSnapshot(source Source) (*Snapshot, error) {
+func newDataset(source Source) (*Dataset, error) {
 	index, err := bulk.NewSpool()
 	if err != nil {
 		return nil, spoolError(err)
@@ -65,16 +65,16 @@ func newSnapshot(source Source) (*Snapshot, error) {
 		index.Close()
 		return nil, spoolError(err)
 	}
-	return &Snapshot{source: source, index: index, pieces: pieces}, nil
+	return &Dataset{source: source, index: index, pieces: pieces}, nil
 }
 
 // Close removes the files.
-func (s *Snapshot) Close() {
+func (s *Dataset) Close() {
 	s.index.Close()
 	s.pieces.Close()
 }
 
-func (s *Snapshot) entries() iter.Seq2[entry, error] {
+func (s *Dataset) entries() iter.Seq2[entry, error] {
 	return func(yield func(entry, error) bool) {
 		decoder := gob.NewDecoder(io.NewSectionReader(s.index, 0, math.MaxInt64))
 		for {
