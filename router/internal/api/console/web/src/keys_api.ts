@@ -60,7 +60,12 @@ export async function scan(place: Place, prefix: Bytes, after?: Bytes): Promise<
   if (error) throw new ApiError(503, error.message);
   const entries = records
     .slice(0, pageSize)
-    .map(({ key, key_base64, version, expires, type }) => ({ key: bytesOfField(key, key_base64), version, expires, type }));
+    .map(({ key, key_base64, version, expires, type }) => ({
+      key: bytesOfField(key, key_base64),
+      version,
+      expires,
+      type,
+    }));
   return { entries, until: records.length > pageSize ? entries.at(-1)?.key : undefined };
 }
 
@@ -82,7 +87,8 @@ export async function readEtcd({ namespace }: Place, key: Bytes): Promise<EtcdRe
 type Word = "field" | "value" | "member";
 
 /** Has only the fields of its collection's type. */
-export interface Element extends Partial<Record<Word | `${Word}_base64` | "expires" | "score" | "id" | "offset", string>> {
+export interface Element
+  extends Partial<Record<Word | `${Word}_base64` | "expires" | "score" | "id" | "offset", string>> {
   fields?: Element[];
 }
 

@@ -50,7 +50,9 @@ export function useList(place: Place, prefix: Bytes, mayScan: boolean): List {
   const rescan = useCallback(() => turnTo(latest.current.trail), [turnTo]);
   const update = useCallback(
     (changes: Map<Bytes, Entry | null>) =>
-      setFound((now) => (now.page && now.prefix === prefix ? { prefix, page: changed(now.page, prefix, changes) } : now)),
+      setFound((now) =>
+        now.page && now.prefix === prefix ? { prefix, page: changed(now.page, prefix, changes) } : now,
+      ),
     [prefix],
   );
   return { ...(found.prefix === prefix ? found : {}), turnTo, rescan, update };
@@ -63,7 +65,11 @@ function changed({ entries, until, trail }: Listed, prefix: Bytes, changes: Map<
     if (entry && key.startsWith(prefix) && key > after && (until === undefined || key <= until)) now.push(entry);
   }
   now.sort((a, b) => (a.key < b.key ? -1 : 1));
-  return { entries: now.slice(0, maxEntries), until: now.length > maxEntries ? now[maxEntries - 1]?.key : until, trail };
+  return {
+    entries: now.slice(0, maxEntries),
+    until: now.length > maxEntries ? now[maxEntries - 1]?.key : until,
+    trail,
+  };
 }
 
 interface Props {
