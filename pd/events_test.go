@@ -60,7 +60,7 @@ func TestEventsOutlastTheirLeader(t *testing.T) {
 	}
 	halt := m.awaitEvent("halted", false)
 	waittest.Until(t, "the halt is saved", func() bool { return strings.Contains(storedEvents(t, etcd), "halted") })
-	copied, err := first.term.Load().metaTerm.Survey(slowCall(t))
+	copied, err := first.term.Load().metaTerm.RecordSet(slowCall(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -278,6 +278,6 @@ func TestAFailedWriteIsRepeatedAndADamagedRecordDropped(t *testing.T) {
 	s.changeLeader()
 	s.wants("0-2 x1 store 1 is missing")
 	if len(s.etcd) != 1 {
-		t.Errorf("etcd has %q", s.etcd)
+		t.Errorf("etcd has the events %d", slices.Sorted(maps.Keys(s.etcd)))
 	}
 }

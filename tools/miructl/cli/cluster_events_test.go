@@ -1,4 +1,4 @@
-package cli
+package cli_test
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 )
 
 func (f *fakePlacement) ListEvents(context.Context, *pdpb.ListEventsRequest) (*pdpb.ListEventsResponse, error) {
-	ago := func(hours time.Duration) int64 { return time.Now().Add(-hours * time.Hour).UnixMilli() }
+	ago := func(hours int) int64 { return time.Now().Add(-time.Duration(hours) * time.Hour).UnixMilli() }
 	return &pdpb.ListEventsResponse{Events: []*pdpb.Event{
 		{Type: pdpb.EventIssue, What: "shard 1 has no leader", BeganMs: ago(50), Count: 1, Outage: true},
 		{Type: pdpb.EventIssue, What: "store 2 is disconnected", BeganMs: ago(40), EndedMs: ago(1), Count: 7},
