@@ -24,8 +24,6 @@ func newClusterEvents(e *env) *cobra.Command {
 
 Those that still last come first, and then the others by their end, latest first. An entry that keeps returning takes one
 line, and so does a scheduler's series of operations. A ~ marks an end that fell into a change of the drivers' leader.`,
-		Example: `  miructl cluster events
-  miructl cluster events --since 12h`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {

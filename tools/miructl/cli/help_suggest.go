@@ -20,7 +20,7 @@ const (
 // counts as one that changes something.
 var readOnlyCommands = []string{
 	"auth export", "auth status", "backup ls", "certs check", "client ls",
-	"cluster check", "cluster describe-machine", "cluster health", "cluster level", "cluster status", "cluster verify",
+	"cluster check", "cluster describe-machine", "cluster events", "cluster health", "cluster level", "cluster status", "cluster verify",
 	"completion bash", "completion fish", "completion powershell", "completion zsh", "config get", "help", "hot", "kept ls",
 	"kv biggest", "kv get", "kv scan", "kv verify", "kv watch", "namespace ls", "namespace show", "op history", "op ls", "op watch",
 	"quota ls", "role ls", "scheduler ls", "scheduler why", "shard get", "shard key", "shard ls", "store get", "store ls",
@@ -29,6 +29,7 @@ var readOnlyCommands = []string{
 
 // relatedWords gives, for a read-only command, the words by which users of other databases look for it.
 var relatedWords = map[string][]string{
+	"cluster events": {"log", "logs", "alerts", "incidents"},
 	"cluster status": {"info", "inspect", "view", "print", "state", "stat", "stats", "ping", "member", "members", "machines", "router", "routers", "drivers"},
 	"config get":     {"setting", "settings", "options"},
 	"kv get":         {"read", "fetch", "cat", "exists", "has", "ttl", "type", "mget", "hget", "hgetall"},

@@ -283,6 +283,8 @@ func TestSuggestionsForCommonGuesses(t *testing.T) {
 		"HELTH":                 "cluster health",
 		"-o json health":        "cluster health",
 		"status":                "cluster status, auth status",
+		"events":                "cluster events",
+		"logs":                  "cluster events",
 		"info":                  "cluster status",
 		"get hello":             "kv get, namespace show, config get, shard get, store get",
 		"put greeting hello":    "kv put, namespace set, config set, quota set, user set",
