@@ -50,6 +50,7 @@ export interface Outcome {
   error?: MiruvorError;
 }
 
+/** The result of txn. Its branch success took effect if both succeeded and applied are true. */
 export interface TxnResult {
   /** All comparisons held, so the outcomes are those of the branch success. */
   succeeded: boolean;

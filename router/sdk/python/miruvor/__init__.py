@@ -45,7 +45,7 @@ from ._stream import AsyncStream, Stream
 from ._sync import Claim, Client, Snapshot, Transaction
 from ._token import TokenSource
 from ._transaction import AsyncTransaction
-from ._watch import Event, EventBatch
+from ._watch import Event, EventBatch, EventKind
 
 __all__ = [
     "TLS",
@@ -70,6 +70,7 @@ __all__ = [
     "Error",
     "Event",
     "EventBatch",
+    "EventKind",
     "Expire",
     "FaultError",
     "Get",

@@ -38,7 +38,7 @@ class AsyncClient:
     namespace and database select the keys that a Redis client of them sees. The default namespace is that
     of the user or token, or else the root. In the root, keys are full keys unless a database is given.
 
-    A write that is cancelled may take effect nevertheless.
+    As a context manager it connects, and closes at the end. A write that is cancelled may take effect nevertheless.
     """
 
     def __init__(

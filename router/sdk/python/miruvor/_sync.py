@@ -285,7 +285,7 @@ class Claim:
         self._look_up_exit = self._exit.look_up
 
     def check(self) -> None:
-        """Raises ClaimLostError if the claim has ended."""
+        """Raises ClaimLostError if the claim has ended. It reads the clock, so it is right after a pause too."""
 
         async def check() -> None:
             self._claim.check()

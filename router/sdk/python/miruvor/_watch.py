@@ -19,6 +19,7 @@ from ._stream import AsyncStream
 log = logging.getLogger("miruvor")
 
 T = TypeVar("T")
+# What an Event reports.
 EventKind = Literal["put", "delete", "expire", "reset", "ready", "progress", "interrupted", "caught_up"]
 _REMOVALS: dict[int, EventKind] = {pb.CHANGE_KIND_DELETE: "delete", pb.CHANGE_KIND_EXPIRE: "expire"}
 

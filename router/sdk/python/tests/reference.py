@@ -22,7 +22,7 @@ INTRODUCTION = """# Python reference
 This page lists all that the package `miruvor` exports. The [guide](../guides/sdks.md) shows how to install and use it.
 
 `Client` blocks, and `AsyncClient` is for asyncio. Each such pair of classes has one section. With the blocking class,
-leave out `await`, and read the names of types without `Async`. A number of type `Duration` is in seconds."""
+leave out `async` and `await`, and read the names of types without `Async`. A `Duration` is in seconds."""
 FIRST = ["Client", "Transaction", "Snapshot", "Stream", "Claim"]
 # Python's own protocol of generators.
 HIDDEN = {"asend", "athrow", "send", "throw"}
@@ -74,7 +74,7 @@ class Page:
             yield f"## {name}"
             export = self.exports[name]
             if isinstance(export.node, ast.Assign):
-                yield code(ast.unparse(export.node))
+                yield code(ast.unparse(export.node).replace("'", '"'))
                 yield export.comment_above(export.node)
             else:
                 yield from self.describe_class(name, self.exports.get("Async" + name, export), export)
@@ -101,6 +101,8 @@ class Page:
                 yield f"In the blocking `{name}`:"
                 yield code(self.sign(own[key]))
                 yield doc_of(own[key])
+            elif key in own and ast.get_docstring(own[key]) not in (None, doc_of(method)):
+                yield f"**In the blocking `{name}`:** {doc_of(own[key])}"
         for key, method in own.items():
             if is_method(method) and key not in methods:
                 yield from (f"### {name}.{key}", code(self.sign(method)), doc_of(method), f"Only `{name}` has it.")
