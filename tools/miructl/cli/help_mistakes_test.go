@@ -33,9 +33,10 @@ Examples:
 func TestASynonymDoesWhatItsCommandDoes(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := twoShards().start(t)
-		for synonym, command := range map[string]string{"store list": "store ls", "shard show 1": "shard get 1", "version": "--version"} {
+		for synonym, command := range map[string]string{"store list": "store ls", "shard show 1": "shard get 1"} {
 			expect(t, f.run(strings.Fields(synonym)...), said{out: f.run(strings.Fields(command)...).out})
 		}
+		expect(t, f.run("version"), said{out: run("--version").out})
 		if got := f.run("kv", "set", "k", "-5"); got.code != 2 || !strings.HasSuffix(got.err, " -- k -5\n") {
 			t.Errorf("an argument with a dash: %+v", got)
 		}
