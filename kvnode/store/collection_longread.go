@@ -85,7 +85,7 @@ func (r *Request) readLong(get *kvpb.GetRequest) (*kvpb.Response, error) {
 
 func (r *Request) runLong(get *kvpb.GetRequest, op *collection.Op, got *kvpb.GetResponse) (reply collection.Reply, err error) {
 	pool := r.store.replies.maxLarge
-	// Without a snapshot, a push to the far end of a list would waste the whole first pass.
+	// Without a fixed view, a push to the far end of a list would waste the whole first pass.
 	reader := keyReader{key: get.Key, long: true, meter: opMeter{request: r}}
 	err = reader.readFixedView(r.read.View, r.at, func(k *keyReader) error {
 		r.noteExpiry(get.Key, &k.record, r.at)

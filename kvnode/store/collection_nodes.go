@@ -16,7 +16,7 @@ import (
 // keyReader reads a consistent state of one key: the key's own record, called the head, and the tree nodes of its
 // collection (C7).
 //
-// An iterator would see a snapshot, but costs as much as many gets, because it makes the engine sort the memtable and
+// An iterator would see one moment, but costs as much as many gets, because it makes the engine sort the memtable and
 // bypasses the value cache. So a read first tries plain gets on an engine.View, although the applier may commit
 // between two of them.
 //
@@ -61,7 +61,7 @@ func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
 			return err
 		}
 		r.store.metrics.collections.rereads.Inc()
-		// If the read is long, a retry would probably meet another concurrent write. Read from a snapshot instead.
+		// If the read is long, a retry would probably meet another concurrent write. Read from a fixed view instead.
 		if k.nodes > shortReadNodes {
 			break
 		}

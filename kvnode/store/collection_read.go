@@ -13,7 +13,7 @@ import (
 //
 //	a Get with an op  a reader goroutine runs the op, and returns its reply (C7)
 //	a Fetch with ops  the same for several keys, which are read atomically (txn_reads.go)
-//	a PinGet          the same on a backup's snapshot (C22)
+//	a PinGet          the same on a pin (C22)
 //	FetchNodes        a reader goroutine returns stored parts of the collection, and the router runs the op (C14)
 //
 // All but PinGet check that the replica still leads, and wait for locks, like any get.

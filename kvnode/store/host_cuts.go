@@ -21,7 +21,7 @@ func (r *Request) isOfCut() bool {
 	return false
 }
 
-// handleCutRequest handles a request that takes or reads a backup's snapshot. The handle is nil if this store has no
+// handleCutRequest handles a request that takes or reads a pin. The handle is nil if this store has no
 // replica of the shard.
 func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
 	if ask := r.Call.GetPinPage(); ask != nil {
@@ -39,7 +39,7 @@ func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
 	w.cuts.Step(r.shard(), replica, cutStep{requestHost{r}, w, h, now}, r.Call.GetCutStep())
 }
 
-// cutStep is a router's request for one step in taking a backup snapshot. It implements cuts.Request.
+// cutStep is a router's request for one step in taking a pin. It implements cuts.Request.
 type cutStep struct {
 	requestHost
 	worker  *worker
@@ -128,7 +128,7 @@ func (t takePin) execute(a *applier) bool {
 	return true
 }
 
-// pinTaken is the event that brings a shard's backup snapshot, or the error, from the applier to the worker.
+// pinTaken is the event that brings a shard's pin, or the error, from the applier to the worker.
 type pinTaken struct {
 	pin  *cuts.Pin
 	err  error
@@ -143,7 +143,7 @@ func (e pinTaken) abandon() {
 	}
 }
 
-// dropPin is the task that releases a backup's snapshot. It runs on the applier, because releasing may wait for the
+// dropPin is the task that releases the fixed view of a pin. It runs on the applier, because releasing may wait for the
 // engine.
 type dropPin struct{ view engine.FixedView }
 

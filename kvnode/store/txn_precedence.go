@@ -14,7 +14,7 @@ const maxPrecedences = 256
 //
 // Such a transaction cannot wait at the lock, and the shared locks of steady readers overlap, so it would never get the
 // key. Until it is decided, or has not come back for LockWait, no younger transaction may lock a range with that key.
-// Rivals for one range each have precedence that stands in the other's way, and their ages decide.
+// If rivals for one range each have precedence on a key in it, the older one goes first.
 //
 // Precedences affect only progress, so a new leader does without them.
 type precedence struct {

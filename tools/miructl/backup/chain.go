@@ -50,7 +50,7 @@ type Chain struct {
 	identities Identities
 }
 
-// Base is a full backup within a continuous backup. Each base shares its snapshot with one delta. Number and Time are
+// Base is a full backup within a continuous backup. Each base shares its cut with one delta. Number and Time are
 // those of this delta.
 type Base struct {
 	Number   uint64

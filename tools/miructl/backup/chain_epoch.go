@@ -18,7 +18,7 @@ import (
 //	term-000002-k3j2m5qa.claim
 //	term-000002-k3j2m5qa/delta-000000042.json    the manifest, written last (delta.go)
 //	term-000002-k3j2m5qa/delta-000000042-w7xk2ppd-1.part-000001
-//	term-000002-k3j2m5qa/base-000000042/         a full backup from the same snapshot as delta 42
+//	term-000002-k3j2m5qa/base-000000042/         a full backup from the same cut as delta 42
 //
 // No file is ever written twice or by two processes, so S3 needs no conditional write. A backup process first writes
 // a .claim file with a higher number than any that it sees, and then looks for the delta to continue from. After each

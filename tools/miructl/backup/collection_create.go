@@ -96,7 +96,7 @@ func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece 
 }
 
 // dumpAtCut copies a collection from a cut to the backup. It writes each chunk of elements as soon as the chunk
-// arrives. The snapshot does not change, so a retry gets the same chunks, and skips those that are already written.
+// arrives. The cut does not change, so a retry gets the same chunks, and skips those that are already written.
 func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) error {
 	found := false
 	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {

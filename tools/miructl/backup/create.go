@@ -39,7 +39,7 @@ type Options struct {
 	PartBytes int64
 	// Attachments are the metadata files to store with the backup. Create adds its own files to this map.
 	Attachments Attachments
-	// Cut says whether the backup is read from a consistent snapshot.
+	// Cut says whether the backup is read from a cut.
 	Cut CutOptions
 	// StringsOnly leaves out the collections, so that a release that does not support collections can restore the
 	// backup.
@@ -75,7 +75,7 @@ func (o Options) withDefaults() Options {
 // Create writes a full backup to a location that holds no backup yet. On an error, it removes the files that it has
 // written.
 //
-// With a cut, the backup shows all keys at one moment. If the stores lose the snapshot, the backup starts over.
+// With a cut, the backup shows all keys at one moment. If the stores lose the cut, the backup starts over.
 //
 // Without a cut, each key is read at some moment between Manifest.Started and Manifest.Ended. A key that exists
 // throughout this period appears exactly once. All elements of one collection are still from the same moment.
@@ -128,7 +128,7 @@ func (i interrupted) Unwrap() error { return i.cause }
 // creation is a full backup that is being written. One goroutine owns it, and runs these methods in order:
 //
 //   - "claim" makes this backup the only writer of the location.
-//   - "writeParts" scans the cluster and writes the data files. If the stores lose the snapshot that it reads, this
+//   - "writeParts" scans the cluster and writes the data files. If the stores lose the cut that it reads, this
 //     step starts over with a new one.
 //   - "complete" writes the metadata, such as settings and users, then the checksums, and the manifest last. It
 //     checks that the location has all files.
@@ -153,7 +153,7 @@ type creation struct {
 	attempt
 }
 
-// attempt holds the progress of a full backup. It is reset when the backup starts over with a new snapshot.
+// attempt holds the progress of a full backup. It is reset when the backup starts over with a new cut.
 type attempt struct {
 	manifest Manifest
 	// part is the data file that is being written, or nil if none is open.

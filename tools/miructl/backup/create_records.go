@@ -10,7 +10,7 @@ import (
 )
 
 // CreateFrom writes a full backup of the given records, instead of scanning a cluster. It ignores the options that
-// select keys or ask for a consistent snapshot.
+// select keys or ask for a cut.
 //
 // The records must ascend by key. A collection may span several records. If its last records are missing, the backup
 // holds the shortened collection.

@@ -17,7 +17,7 @@ import (
 )
 
 // scanAll writes all keys to the backup, but skips the excluded namespaces without reading them. "cut" identifies the
-// consistent snapshot to read. If it is nil, scanAll reads the live data.
+// state to read. If it is nil, scanAll reads the live data.
 func (c *creation) scanAll(ctx context.Context, from Source, cut []byte) error {
 	for _, r := range c.options.Excluded.otherRanges() {
 		if err := c.scan(ctx, from, client.Range{Start: r.Start, End: r.End, Cut: cut}); err != nil {
@@ -49,7 +49,7 @@ func (c *creation) scan(ctx context.Context, from Source, r client.Range) error 
 			return err
 		}
 		stuck := time.Since(since) > c.options.Patience
-		// Retry UNIMPLEMENTED too. During an upgrade, an old router that cannot scan a snapshot may answer while the
+		// Retry UNIMPLEMENTED too. During an upgrade, an old router that cannot scan a cut may answer while the
 		// new routers restart.
 		temporary := bulk.Retryable(err) || (r.Cut != nil && hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED))
 		// If reading the cut keeps failing, a store that holds part of it may be down. Report the cut as lost, so that

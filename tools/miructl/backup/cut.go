@@ -24,31 +24,30 @@ type Cutter interface {
 
 // CutOptions say whether a backup is read from a cut. The zero value asks for no cut.
 type CutOptions struct {
-	// From is the client that takes the snapshot. If it is nil, the backup scans the live data.
+	// From is the client that takes the cut. If it is nil, the backup scans the live data.
 	From Cutter
-	// Required makes the backup fail if no consistent snapshot is available, instead of scanning the live data.
+	// Required makes the backup fail if no cut is available, instead of scanning the live data.
 	Required bool
-	// Warn is called when the backup starts over, or continues without a consistent snapshot.
+	// Warn is called when the backup starts over, or continues without a cut.
 	Warn func(message string)
 
-	// renewEvery is how often the snapshot is renewed so that it does not expire. Only tests change it from
+	// renewEvery is how often the cut is renewed so that it does not expire. Only tests change it from
 	// renewCutEvery.
 	renewEvery time.Duration
 }
 
-// Cut describes the consistent snapshot from which a backup was read. The backup stores it as JSON, under the name
+// Cut describes the cut from which a backup was read. The backup stores it as JSON, under the name
 // CutAttachment.
 type Cut struct {
-	// Time is when the snapshot was taken, by the clock of the router that took it.
+	// Time is when the cut was taken, by the clock of the router that took it.
 	Time time.Time `json:"time"`
-	// PauseMs is the longest time for which any shard paused its writes while the snapshot was taken.
+	// PauseMs is the longest time for which any shard paused its writes while the cut was taken.
 	PauseMs int64 `json:"pause_ms"`
 	// Hidden lists the layouts that did not serve, for a backup without the list of namespaces (G11).
 	Hidden []keyspace.Namespace `json:"hidden,omitempty"`
 }
 
-// Cut describes the consistent snapshot from which the backup was read. It returns nil if the backup used no
-// snapshot.
+// Cut describes the cut from which the backup was read. It returns nil if the backup used none.
 func (a Attachments) Cut() *Cut {
 	var c Cut
 	if json.Unmarshal(a[CutAttachment], &c) != nil {
@@ -111,11 +110,11 @@ func hasReason(err error, reason kvpb.Reason) bool {
 	return ok && failed.Reason == reason
 }
 
-// A backup releases its snapshot even after Ctrl-C, so this call needs a timeout of its own, releaseTimeout. If the
-// call fails, the snapshot expires by itself.
+// A backup releases its cut even after Ctrl-C, so this call needs a timeout of its own, releaseTimeout. If the
+// call fails, the cut expires by itself.
 const releaseTimeout = 2 * time.Second
 
-// renewCutEvery is how often a backup renews its cut to keep it from expiring. Stores keep an unused snapshot for four
+// renewCutEvery is how often a backup renews its cut to keep it from expiring. Stores keep an unused cut for four
 // times as long.
 const renewCutEvery = 30 * time.Second
 
@@ -135,7 +134,7 @@ func holdCut(ctx context.Context, from Source, token []byte, renewEvery time.Dur
 			case <-due.C:
 				for _, err := range from.Scan(holding, client.Range{Cut: token, Limit: 1, KeysOnly: true}) {
 					if errors.Is(err, client.ErrCutLost) {
-						return // Stop renewing the lost snapshot. The backup's own scan will report the loss.
+						return // Stop renewing the lost cut. The backup's own scan will report the loss.
 					}
 				}
 			case <-holding.Done():

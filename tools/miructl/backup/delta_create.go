@@ -56,7 +56,7 @@ func newDeltaCreation(from FollowSource, cut client.Cut, d *Delta, o Options) *d
 }
 
 // writeChanges writes the records of all keys that have changed between the previous incremental backup and the
-// current snapshot.
+// current cut.
 func (c *deltaCreation) writeChanges(ctx context.Context, previous *Delta) error {
 	spans, err := delta.Spans(previous.positions(), c.cut.Positions)
 	if err != nil {
@@ -199,7 +199,7 @@ func (c *deltaCreation) writeWindow(ctx context.Context, parts *creation, record
 	return nil
 }
 
-// pieceReader fetches the elements of one changed collection from the backup's snapshot, one piece at a time. If
+// pieceReader fetches the elements of one changed collection from the backup's cut, one piece at a time. If
 // r.record.Edit is set, the backup stores only the collection's changes. The reader then fetches only the newly
 // inserted elements.
 type pieceReader struct {

@@ -10,7 +10,7 @@
 //
 // A continuous backup (follow.go) stores changes as well. Its terms are:
 //
-//	cut              a consistent snapshot of all shards, which the stores keep for a short time
+//	cut              a consistent state of all shards, which the stores keep for a short time
 //	delta            the keys that have changed between two cuts (delta.go)
 //	base             a full backup of the cut of one delta
 //	chain            consecutive deltas without a gap, with their bases (chain.go)

@@ -68,7 +68,7 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 //
 //  1. If the process has no directory of its own yet, it reserves one and finds the newest delta
 //     (follow_takeover.go).
-//  2. It reads the settings and users, and then takes a consistent snapshot (cut).
+//  2. It reads the settings and users, and then takes a cut.
 //  3. It writes the changes since the previous delta's cut. If the stores no longer have them, it begins a new series
 //     of deltas.
 //  4. It writes the manifest. Before and after that, it checks that it still has its claim and the delta's files, and

@@ -12,8 +12,8 @@ const (
 	DefaultEvery     = 10 * time.Second
 	DefaultKeep      = 7 * 24 * time.Hour
 	DefaultBaseEvery = 24 * time.Hour
-	// minEvery is the shortest interval between incremental backups. Each backup takes a snapshot, and shards limit
-	// how often they pause writes for snapshots. For example, after a 5 ms pause, a shard refuses further snapshots
+	// minEvery is the shortest interval between incremental backups. Each backup takes a cut, and shards limit
+	// how often they pause writes for cuts. For example, after a 5 ms pause, a shard refuses further cuts
 	// for 95 ms (B5).
 	minEvery = 100 * time.Millisecond
 	// maxEvery is the longest interval between incremental backups. It is well within the time for which shards keep

@@ -90,7 +90,7 @@ func (in *inventory) addDeltas(ctx context.Context, newest Link) error {
 		}
 		added[link.Epoch] = append(added[link.Epoch], d.manifest)
 		// Add the data files only if this incremental backup is newer than the full backup. If their numbers are
-		// equal, both come from the same snapshot, and the full backup already includes the changes.
+		// equal, both come from the same cut, and the full backup already includes the changes.
 		if d.Number > in.base.Number {
 			added[link.Epoch] = append(added[link.Epoch], d.files()...)
 		}

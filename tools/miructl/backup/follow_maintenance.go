@@ -168,7 +168,7 @@ func (m *maintenance) collect() {
 }
 
 // noteBase records the result of writing a base. The argument d is the incremental backup that was made from the same
-// consistent snapshot.
+// cut.
 func (m *maintenance) noteBase(d *Delta, err error) {
 	m.err = err
 	if err != nil {
@@ -221,7 +221,7 @@ func (m *maintenance) stop() {
 	}
 }
 
-// writeBase writes a full backup from the same snapshot as the incremental backup d, and releases that snapshot. It
+// writeBase writes a full backup from the same cut as the incremental backup d, and releases that cut. It
 // runs on the background goroutine.
 func (m *maintenance) writeBase(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) error {
 	o, to := m.options.Options, d.at.Sub(baseName(d.Number))
@@ -241,12 +241,12 @@ func (m *maintenance) writeBase(ctx context.Context, d *Delta, cut client.Cut, a
 	return nil
 }
 
-// singleCut makes a full backup use the snapshot of an incremental backup. Its CreateCut returns that snapshot once,
-// and fails afterwards. The full backup thus cannot start over with a new snapshot, which would match no incremental
+// singleCut makes a full backup use the cut of an incremental backup. Its CreateCut returns that cut once,
+// and fails afterwards. The full backup thus cannot start over with a new cut, which would match no incremental
 // backup.
 type singleCut struct {
 	FollowSource
-	// cut is the consistent snapshot that the first call of CreateCut returns. It is nil afterwards.
+	// cut is what the first call of CreateCut returns. It is nil afterwards.
 	cut *client.Cut
 }
 

@@ -19,7 +19,7 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 		if err := p.awaitPredecessor(ctx); err != nil {
 			return err
 		}
-		// Test that this process can take a snapshot. Taking over stops any other backup process, so a process that
+		// Test that this process can take a cut. Taking over stops any other backup process, so a process that
 		// cannot make backups must fail before that.
 		cut, err := p.from.CreateHeldCut(ctx)
 		if err != nil {

@@ -103,7 +103,7 @@ func (c *Chain) pointFrom(ctx context.Context, base Base, limit pointLimit) (*Po
 	return p, nil
 }
 
-// mustMatch checks that a full backup and an incremental backup with the same number come from the same snapshot. It
+// mustMatch checks that a full backup and an incremental backup with the same number come from the same cut. It
 // fails with ErrDamaged if they do not.
 func (b Base) mustMatch(d *Delta) error {
 	if d.Number == b.Number && (!d.Time.Equal(b.Time) || d.Cluster != b.Manifest.Cluster) {

@@ -237,7 +237,7 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 	if err != nil {
 		return nil, err
 	}
-	_ = kv.ReleaseCut(ctx, now.Token) // An error is ignored, because the cut (a snapshot of all shards) expires by itself.
+	_ = kv.ReleaseCut(ctx, now.Token) // An error is ignored, because the cut expires by itself.
 	if d.covers(now.Positions) && d.hasAccess(accessRevision, d.Number) {
 		return d, nil
 	}

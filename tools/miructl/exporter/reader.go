@@ -25,7 +25,7 @@ const outsideDatabases = "key outside the databases"
 type Source struct {
 	Cluster   importer.Cluster
 	Namespace keyspace.Namespace
-	// Cut identifies the consistent snapshot of all shards to read from. If it is nil, the export reads the live
+	// Cut is the state of all shards to read from. If it is nil, the export reads the live
 	// keys, each at a different time.
 	Cut []byte
 }

@@ -56,7 +56,7 @@ type Summary struct {
 	Encrypted bool            `json:"encrypted,omitempty"`
 	Excluded  backup.Excluded `json:"excluded_namespaces,omitempty"`
 
-	// Kind is "cut" if the backup was read from a consistent snapshot, and "scan" otherwise.
+	// Kind is "cut" if the backup was read from one, and "scan" otherwise.
 	Kind string      `json:"kind,omitempty"`
 	Cut  *backup.Cut `json:"cut,omitempty"`
 }
