@@ -21,7 +21,10 @@ type guideTask struct {
 	use map[string]string
 	// endless says that the example does not end by itself. It runs once, and the later steps happen meanwhile.
 	endless bool
-	steps   []guideStep
+	// restarts says that the example does not end by itself either, and is killed after each step.
+	restarts  bool
+	withoutGo bool
+	steps     []guideStep
 }
 
 type guideStep struct {
@@ -58,9 +61,17 @@ var guideTasks = []guideTask{
 		{given: "put {config}/color blue put {config}/size big", prints: "big blue"},
 		{given: "put {config}/color green del {config}/size", prints: "green"},
 	}},
+	{page: "watch.md", heading: "Resume after a restart", restarts: true, steps: []guideStep{
+		{given: "put order/1 a", prints: "order/1"},
+		{given: "put order/2 b", prints: "order/2"},
+	}},
 	{page: "watch.md", heading: "List, then watch", endless: true, steps: []guideStep{
 		{given: "del job/owner del job/runs put job/1 a", prints: "found job/1"},
 		{given: "put job/2 b", prints: "written job/2"},
+	}},
+	{page: "sdks.md", heading: "Errors and overload", withoutGo: true, steps: []guideStep{
+		{given: "put visits x", prints: ".*RefusedError: NOT_AN_INTEGER.*", fails: true},
+		{given: "del visits", prefix: "visits", keys: "visits 1"},
 	}},
 	{page: "keys.md", heading: "Build keys", use: map[string]string{
 		"go":     `fmt.Printf("%s %s\n", ticketKey("ann", 9), ticketKey("é}/", 10))`,
@@ -92,9 +103,13 @@ func guideExamples(t *testing.T, page string) map[string]map[string]string {
 	return sections
 }
 
+func (task guideTask) isIn(language string) bool {
+	return language != "go" || !task.withoutGo
+}
+
 func (task guideTask) code(t *testing.T, language string) string {
 	code := guideExamples(t, task.page)[task.heading][language]
-	if code == "" {
+	if code == "" && task.isIn(language) {
 		t.Fatalf("%q in %s has no example in %s", task.heading, task.page, language)
 	}
 	return code + task.use[language] + "\n"
@@ -127,16 +142,13 @@ func TestSDKClientsRunTheExamplesOfTheGuides(t *testing.T) {
 			t.Parallel()
 			command := buildGuideProgram(t, root, language)
 			for i, task := range guideTasks {
+				if !task.isIn(language) {
+					continue
+				}
 				t.Run(task.heading, func(t *testing.T) {
 					run := guideRun{t: t, cluster: &cluster{t: t, router: c.router}, namespace: language}
 					run.command = slices.Concat(command, []string{c.router.addr, language, fmt.Sprint(i)})
-					if task.endless {
-						run.follow(task.steps)
-						return
-					}
-					for _, step := range task.steps {
-						run.once(step)
-					}
+					run.all(task)
 				})
 			}
 		})
@@ -184,6 +196,20 @@ type guideRun struct {
 	command   []string
 }
 
+func (r guideRun) all(task guideTask) {
+	if task.endless {
+		r.follow(task.steps...)
+		return
+	}
+	for _, step := range task.steps {
+		if task.restarts {
+			r.follow(step)
+		} else {
+			r.once(step)
+		}
+	}
+}
+
 func (r guideRun) once(step guideStep) {
 	r.prepare(step)
 	ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
@@ -201,7 +227,7 @@ func (r guideRun) once(step guideStep) {
 }
 
 // follow expects one new line after each step. An empty batch repeats the last line.
-func (r guideRun) follow(steps []guideStep) {
+func (r guideRun) follow(steps ...guideStep) {
 	r.prepare(steps[0])
 	ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
 	defer cancel()

@@ -37,10 +37,10 @@ export class RefusedError extends MiruvorError {
   }
 }
 
-/** Another writer has changed what a transaction read, so it wrote nothing. */
+/** Another writer has changed what a transaction read, so it wrote nothing. It is temporary. */
 export class ConflictError extends RefusedError {}
 
-/** A condition that a transaction requires does not hold, so it wrote nothing. */
+/** A condition that a transaction requires does not hold, so it wrote nothing. It is not temporary. */
 export class ConditionFailedError extends RefusedError {}
 
 /** The write may or may not have taken effect: read the key, or repeat it if that is harmless. */
@@ -49,7 +49,7 @@ export class UnknownOutcomeError extends MiruvorError {}
 /** A store is damaged. */
 export class FaultError extends UnknownOutcomeError {}
 
-/** A lock or a leadership has ended, and another process may have it. */
+/** A lock or a leadership has ended, and another process may have it. The reason is LOST or RELEASED. */
 export class ClaimLostError extends MiruvorError {}
 
 keepNames({

@@ -27,6 +27,7 @@ export interface KeyRange {
 /**
  * To replace what get has returned, give `record ?? "absent"`. For no condition, leave `when` out. No key has the
  * version 0, so that condition fails, with a warning. A version may be a decimal string, as JSON.stringify writes it.
+ * Any other version, such as a number or undefined, throws a TypeError.
  */
 export type Condition = "absent" | "present" | { version: bigint | string } | { value: Bytes };
 

@@ -19,7 +19,7 @@ export interface WatchOptions {
   end?: Bytes;
   /** Yields the present records first, and again instead of failing with HISTORY_GONE. */
   withState?: boolean;
-  /** Continues an earlier watch of the same keys, after the event that had it. */
+  /** Continues an earlier watch of the same keys after its event. The present records then do not come first. */
   resumeToken?: Uint8Array;
   keysOnly?: boolean;
   /** Adds the events "interrupted" and "caught_up". */
@@ -38,7 +38,7 @@ export interface WatchOptions {
  * - interrupted, caught_up: an outage begins or is over.
  */
 export type WatchEvent = {
-  /** Resumes exactly after this event. One comes within a second of a change. */
+  /** Resumes exactly after this event. Not every event has one, but one follows each change within a second. */
   resumeToken?: Buffer;
   /** These four are those of the record, and undefined if the event is no change. */
   readonly key?: Buffer;

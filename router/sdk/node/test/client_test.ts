@@ -74,7 +74,7 @@ onACluster("an option is refused if ignoring it would give a wrong result", asyn
     [(o) => kv.put(key, "v", o), [{ ttl: 60 }, { EX: 60 }, 60, "EX", { expiresAt: 1 }, { ttl_ms: 1 }, new Date()]],
     [(o) => kv.put(key, "v", o), [{ NX: true }, { version: 1n }, { wehn: "absent" }, { overwrite: false }]],
     [(o) => kv.put(key, "v", { when: o }), [{ version: "one", value: "v" }, { version: "" }, { version: "-1" }]],
-    [(o) => kv.put(key, "v", { when: o }), [{ version: String(2n ** 64n) }]],
+    [(o) => kv.put(key, "v", { when: o }), [{ version: String(2n ** 64n) }, { version: 1 }, { version: undefined }]],
     [(o) => kv.delete(key, o), [{ value: "v" }, { prefix: true }, "another key"]],
     [(o) => kv.increment(key, 1, o), [{ when: "absent" }, { ttlMs: 1 }]],
     [(o) => kv.batchWrite([put], o), [{ ttlMs: 1 }, { atomic: true }]],

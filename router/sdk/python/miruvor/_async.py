@@ -261,6 +261,7 @@ class AsyncClient:
 
         It begins with the loop, and misses the writes before that: see start_watch.
         with_state yields the present records first, and again instead of failing with HISTORY_GONE.
+        resume_token continues an earlier watch of the same keys, and the present records then do not come first.
         """
         request = encode_watch(key, prefix, start, end, with_state, resume_token, keys_only)
         return AsyncStream(Watch(self._cluster, request, report_outages).batches())

@@ -39,11 +39,11 @@ class RefusedError(Error):
 
 
 class ConflictError(RefusedError):
-    """Another writer has changed what a transaction read, so it wrote nothing."""
+    """Another writer has changed what a transaction read, so it wrote nothing. It is temporary."""
 
 
 class ConditionFailedError(RefusedError):
-    """A condition that a transaction requires does not hold, so it wrote nothing."""
+    """A condition that a transaction requires does not hold, so it wrote nothing. It is not temporary."""
 
 
 class UnknownOutcomeError(Error):
@@ -55,7 +55,7 @@ class FaultError(UnknownOutcomeError):
 
 
 class ClaimLostError(Error):
-    """A lock or a leadership has ended, and another process may have it."""
+    """A lock or a leadership has ended, and another process may have it. The reason is LOST or RELEASED."""
 
 
 def from_detail(detail: pb.ErrorDetail) -> Error:

@@ -37,7 +37,7 @@ class Event:
 
     kind: EventKind
     record: Record | None = None
-    # Resumes exactly after this event. One comes within a second of a change.
+    # Resumes exactly after this event. Not every event has one, but one follows each change within a second.
     resume_token: bytes | None = None
     # Why the watch is interrupted.
     cause: Error | None = None
