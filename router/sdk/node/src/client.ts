@@ -119,7 +119,11 @@ export class Client {
     return pieces(this.#cluster, toBytes(key), options.signal);
   }
 
-  /** Applies up to 1,024 writes, not atomically. If only some fail, it throws BatchError. */
+  /**
+   * Applies up to 1,024 writes, not atomically. If only some fail, it throws BatchError.
+   *
+   * If the batch has over 8 MiB, or a write is too large or invalid, it throws RefusedError and writes nothing.
+   */
   async batchWrite(ops: readonly Write[], options: CallOptions = {}): Promise<Outcome[]> {
     checkOptions("batchWrite", options);
     checkOps(ops);

@@ -16,7 +16,7 @@ export class MiruvorError extends Error {
   wrongType = false;
 
   constructor(
-    /** Such as "BUSY". */
+    /** A reason of the cluster, such as "BUSY", or "CLOSED" once the client is closed. */
     readonly reason: string,
     /** The message without the reason. */
     readonly detail: string,
@@ -37,10 +37,18 @@ export class RefusedError extends MiruvorError {
   }
 }
 
-/** Another writer has changed what a transaction read, so it wrote nothing. It is temporary. */
+/**
+ * Another writer has changed what a transaction read, so it wrote nothing.
+ *
+ * It is temporary. Test the class, because other errors share its reasons, BUSY and DEADLINE.
+ */
 export class ConflictError extends RefusedError {}
 
-/** A condition that a transaction requires does not hold, so it wrote nothing. It is not temporary. */
+/**
+ * A condition that a transaction requires does not hold, so it wrote nothing.
+ *
+ * It is not temporary. Test the class, because other errors share its reason, INVALID_ARGUMENT.
+ */
 export class ConditionFailedError extends RefusedError {}
 
 /** The write may or may not have taken effect: read the key, or repeat it if that is harmless. */

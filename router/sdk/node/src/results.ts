@@ -26,7 +26,10 @@ export class KeyValue {
     return this.value.toString();
   }
 
-  /** Gives the version as a decimal string, because JSON has no bigint, and adds the text. */
+  /**
+   * Gives the version as a decimal string, because JSON has no bigint, and adds the text. The key and the value stay
+   * Buffers, which JSON writes as `{"type":"Buffer","data":[104,105]}`. So for an API, pick the text and the version.
+   */
   toJSON?(): object {
     return { ...this, version: String(this.version), text: this.type === "string" ? this.text : undefined };
   }

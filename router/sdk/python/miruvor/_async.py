@@ -153,7 +153,10 @@ class AsyncClient:
         return AsyncStream(_collection.pieces(self._cluster, to_bytes(key)))
 
     async def batch_write(self, ops: Iterable[Write], *, timeout: Duration | None = None) -> list[Outcome]:
-        """Applies up to 1,024 writes, not atomically. If only some fail, it raises BatchError."""
+        """Applies up to 1,024 writes, not atomically. If only some fail, it raises BatchError.
+
+        If the batch has over 8 MiB, or a write is too large or invalid, it raises RefusedError and writes nothing.
+        """
         return await _calls.batch(self._cluster, ops, self._cluster.deadline(timeout))
 
     async def txn(

@@ -20,7 +20,7 @@ class Error(Exception):
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(reason, message)
-        # Such as "BUSY".
+        # A reason of the cluster, such as "BUSY", or "CLOSED" once the client is closed.
         self.reason = reason
         # The message without the reason.
         self.message = message
@@ -39,11 +39,17 @@ class RefusedError(Error):
 
 
 class ConflictError(RefusedError):
-    """Another writer has changed what a transaction read, so it wrote nothing. It is temporary."""
+    """Another writer has changed what a transaction read, so it wrote nothing.
+
+    It is temporary. Test the class, because other errors share its reasons, BUSY and DEADLINE.
+    """
 
 
 class ConditionFailedError(RefusedError):
-    """A condition that a transaction requires does not hold, so it wrote nothing. It is not temporary."""
+    """A condition that a transaction requires does not hold, so it wrote nothing.
+
+    It is not temporary. Test the class, because other errors share its reason, INVALID_ARGUMENT.
+    """
 
 
 class UnknownOutcomeError(Error):
