@@ -8,109 +8,204 @@ import (
 	"go/token"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
-// A figure is a phrase of the manual that quotes a constant. In the phrase, {n} stands for the constant as a number,
-// and {size} for it in bytes.
-type figure struct{ phrase, dir, name string }
+// figuresFile lists the phrases of the manual that quote the code, and explains its format.
+const figuresFile = "testdata/figures.txt"
 
-var figures = map[string][]figure{
-	"docs/reference/limits.md": {
-		{"| key | 1 B to {size}", "shard/command", "MaxKey"},
-		{"HTTP writes or reads whole | {size}", "shard/command", "MaxValue"},
-		{"(redis.md#long-strings) | {size}", "shard/collection", "MaxLongString"},
-		{"{size} for a field, member", "shard/collection", "MaxValue"},
-		{"{size} for a field with its value", "shard/collection", "MaxField"},
-		{"{n} keys to read", "shard/command", "MaxBatch"},
-		{"writes and {size}; the values", "shard/command", "MaxBatchBytes"},
-		{"have at most {size} in all", "shard/command", "MaxOutput"},
-		{"it returns at most {size} of values", "shard/command", "MaxTxnReturned"},
-		{"{n} keys, scanned ones included", "shard/command", "MaxTxnKeys"},
-		{"{n} comparisons and operations, and", "shard/command", "MaxTxnOps"},
-		{"a transaction compares | {n},", "shard/command", "MaxRanges"},
-		{"{size} of values and", "shard/command", "MaxTxnRead"},
-		{"and {n} records", "shard/command", "MaxRangeRecords"},
-		{"[{n}](redis.md#limits)", "router/internal/redis/optimistic", "MaxWideKeys"},
-		{"{n}, with 16 databases each", "internal/security/access", "maxNamespaces"},
-		{"names of up to {size}", "internal/keyspace", "MaxNameBytes"},
-		{"| gRPC metadata | {size}", "internal/net/untrusted", "MaxHeaderBytes"},
-		{"in one message of {size}", "shard/write", "MaxPreparedBytes"},
-		{"etcd's API | {size};", "shard/etcd", "MaxKey"},
-		{"keys of a lease | {n},", "shard/etcd", "MaxKeys"},
-		{"with {size} of names", "shard/etcd", "MaxKeyBytes"},
-		{"{n} comparisons and operations with the nested", "shard/etcd", "MaxOps"},
-		{"and {n} levels", "shard/etcd", "MaxDepth"},
-	},
-	"docs/guides/keys.md": {
-		{"A whole key may have {size}", "shard/command", "MaxKey"},
-	},
-	"docs/reference/redis.md": {
-		{"A command has up to {size}", "router/internal/redis/wire", "MaxCommandBytes"},
-		{"2^32 bits ({size})", "shard/collection", "MaxBitmap"},
-		{"a consumer has at most {size}", "shard/collection", "MaxGroupName"},
-		{"| a script | {n} keys", "router/internal/redis/optimistic", "MaxWideKeys"},
-		{"may number {n} together", "shard/command", "MaxWideOps"},
-		{"running and {n} waiting", "router/internal/redis/scheduler", "MaxJobs"},
-		{"frame each element | {size}", "shard/collection", "MaxLargeReply"},
-	},
-	"docs/operations/security.md": {
-		{"at most {n} users", "internal/security/access", "maxUsers"},
-		{"and {n} roles", "internal/security/access", "maxRoles"},
-		{"up to {n} passwords", "internal/security/access", "maxPasswords"},
-		{"and {n} tokens", "internal/security/access", "maxItems"},
-		{"{n} iterations", "internal/security/access", "Iterations"},
-	},
-	"docs/operations/sizing.md": {
-		{"memory.md#stores) | {size} |", "internal/process/memory", "MinStore"},
-		{"| router | {size} |", "internal/process/memory", "MinRouter"},
-		{"| placement driver | {size} |", "internal/process/memory", "MinDriver"},
-		{"replicas at up to {size}/s", "kvnode/snapshot", "DefaultBytesPerSecond"},
-	},
-}
-
-// wrongFigures lists the phrases that a page should have and lacks.
-func (r repository) wrongFigures(page string, figures []figure) (wrong []string) {
-	text := strings.Join(strings.Fields(r[page]), " ")
-	for _, f := range figures {
-		n, ok := constant.Int64Val(r.constantsOf(f.dir).value(ast.NewIdent(f.name)))
-		if !ok {
-			wrong = append(wrong, fmt.Sprintf("%s.%s is no integer constant of that package alone", f.dir, f.name))
+// wrongFigures lists the phrases of a table that their pages lack.
+func (r repository) wrongFigures(table string) (wrong []string) {
+	code := codeValues{r, map[string]constants{}}
+	var page, text string
+	for line := range strings.Lines(table) {
+		words := strings.Fields(line)
+		if len(words) == 0 || line[0] == '#' {
 			continue
 		}
-		if want := strings.NewReplacer("{n}", withCommas(n), "{size}", inBytes(n)).Replace(f.phrase); !strings.Contains(text, want) {
-			wrong = append(wrong, fmt.Sprintf("%q for %s.%s", want, f.dir, f.name))
+		if len(words) == 1 {
+			page, text = words[0], strings.Join(strings.Fields(r[words[0]]), " ")
+			continue
+		}
+		source, phrase := words[0], strings.Join(words[1:], " ")
+		switch n, ok := code.product(source); {
+		case !ok:
+			wrong = append(wrong, fmt.Sprintf("%s: the code has no integer %s", page, source))
+		case !quotes(text, phrase, n):
+			wrong = append(wrong, fmt.Sprintf("%s lacks %q for %s", page, spellings(phrase, n)[0], source))
 		}
 	}
 	return wrong
 }
 
-// constants maps the names of one package's constants to their expressions. They come from the source, so that the
+// quotes reports whether the text has the phrase as whole words, so that "15 s" does not pass for "5 s".
+func quotes(text, phrase string, n int64) bool {
+	return slices.ContainsFunc(spellings(phrase, n), func(want string) bool {
+		return strings.Contains(text, want) && regexp.MustCompile(`(^|[^\d.,])`+regexp.QuoteMeta(want)+`($|[^\w.,]|[.,]\D|[.,]$)`).MatchString(text)
+	})
+}
+
+// spellings fills in the phrase in each way in which the manual may write n.
+func spellings(phrase string, n int64) (all []string) {
+	phrase = strings.NewReplacer("{n}", withCommas(n), "{size}", inBytes(n)).Replace(phrase)
+	d := time.Duration(n)
+	all = append(all, strings.ReplaceAll(phrase, "{time}", d.String()))
+	for _, unit := range []struct {
+		length time.Duration
+		one    string
+		names  []string
+	}{
+		{time.Millisecond, "1 ms", []string{" ms"}},
+		{time.Second, "a second", []string{" s", " seconds"}},
+		{time.Minute, "a minute", []string{" min", " minutes"}},
+		{time.Hour, "an hour", []string{"h", " h", " hours"}},
+		{24 * time.Hour, "a day", []string{" days"}},
+	} {
+		if d == unit.length {
+			all = append(all, strings.ReplaceAll(phrase, "{time}", unit.one))
+		}
+		for _, name := range unit.names {
+			all = append(all, strings.ReplaceAll(phrase, "{time}", fmt.Sprint(float64(d)/float64(unit.length))+name))
+		}
+	}
+	return all
+}
+
+func withCommas(n int64) string {
+	if n < 1000 {
+		return strconv.FormatInt(n, 10)
+	}
+	return fmt.Sprintf("%s,%03d", withCommas(n/1000), n%1000)
+}
+
+// inBytes uses the largest unit that gives a whole number, or a half.
+func inBytes(n int64) string {
+	units := []string{"B", "KiB", "MiB", "GiB"}
+	for len(units) > 1 && n%1024 == 0 {
+		n, units = n/1024, units[1:]
+	}
+	if len(units) > 1 && n > 1024 && n%1024 == 512 {
+		return withCommas(n/1024) + ".5 " + units[1]
+	}
+	return withCommas(n) + " " + units[0]
+}
+
+// codeValues finds the values of the sources in [figuresFile]. Durations are nanoseconds.
+type codeValues struct {
+	repository
+	parsed map[string]constants
+}
+
+func (c codeValues) product(source string) (int64, bool) {
+	product := int64(1)
+	for factor := range strings.SplitSeq(source, "*") {
+		n, ok := c.factor(factor)
+		if !ok {
+			return 0, false
+		}
+		product *= n
+	}
+	return product, true
+}
+
+func (c codeValues) factor(source string) (int64, bool) {
+	if n, err := strconv.ParseInt(source, 10, 64); err == nil {
+		return n, true
+	}
+	place, name, inCode := strings.Cut(source, ":")
+	if !inCode {
+		return c.generatedDefault(source)
+	}
+	if c.parsed[place] == nil {
+		c.parsed[place] = c.constantsOf(place)
+	}
+	n, ok := constant.Int64Val(constant.ToInt(c.parsed[place].value(ast.NewIdent(name))))
+	if strings.HasSuffix(name, "Ms") {
+		n *= int64(time.Millisecond)
+	}
+	return n, ok
+}
+
+// generatedDefault reads the default of a daemon's flag or of a setting from the pages that the binaries generate.
+func (r repository) generatedDefault(name string) (int64, bool) {
+	row := regexp.MustCompile("(?m)^\\| `" + regexp.QuoteMeta(name) + "( \\w+)?` \\| (\\S+) \\|")
+	cells := row.FindStringSubmatch(r["docs/reference/flags.md"] + r["docs/reference/settings.md"])
+	if cells == nil {
+		return 0, false
+	}
+	if d, err := time.ParseDuration(cells[2]); err == nil {
+		return int64(d), true
+	}
+	digits, inGiB := strings.CutSuffix(cells[2], "GiB")
+	n, err := strconv.ParseInt(digits, 10, 64)
+	if inGiB {
+		n <<= 30
+	}
+	return n, err == nil
+}
+
+// constants maps the names of constants and defaults to their expressions. They come from the source, so that the
 // test sees unexported ones too.
 type constants map[string]ast.Expr
 
-func (r repository) constantsOf(dir string) constants {
+// constantsOf reads a package, or one file.
+func (r repository) constantsOf(place string) constants {
 	c := constants{}
 	for name, text := range r {
-		if path.Dir(name) != dir || path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") {
+		if (path.Dir(name) != place && name != place) || path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") {
 			continue
 		}
 		file, _ := parser.ParseFile(token.NewFileSet(), name, text, parser.SkipObjectResolution)
-		for _, decl := range file.Decls {
-			if decl, ok := decl.(*ast.GenDecl); ok && decl.Tok == token.CONST {
-				for _, spec := range decl.Specs {
-					spec := spec.(*ast.ValueSpec)
-					for i, value := range spec.Values {
-						c[spec.Names[i].Name] = value
-					}
-				}
+		for node := range ast.Preorder(file) {
+			switch node := node.(type) {
+			case *ast.GenDecl:
+				c.addConstants(node)
+			case *ast.CallExpr:
+				c.addDefault(node)
 			}
 		}
 	}
 	return c
+}
+
+func (c constants) addConstants(decl *ast.GenDecl) {
+	if decl.Tok != token.CONST {
+		return
+	}
+	for _, spec := range decl.Specs {
+		spec := spec.(*ast.ValueSpec)
+		for i, value := range spec.Values {
+			c.add(spec.Names[i].Name, value)
+		}
+	}
+}
+
+// addDefault knows the calls cmp.Or(c.Name, value) and DurationVar(&d, "name", value, usage).
+func (c constants) addDefault(call *ast.CallExpr) {
+	function, ok := call.Fun.(*ast.SelectorExpr)
+	switch {
+	case ok && function.Sel.Name == "Or" && len(call.Args) == 2:
+		if field, ok := call.Args[0].(*ast.SelectorExpr); ok {
+			c.add(field.Sel.Name, call.Args[1])
+		}
+	case ok && strings.HasSuffix(function.Sel.Name, "Var") && len(call.Args) == 4:
+		if name, ok := call.Args[1].(*ast.BasicLit); ok {
+			c.add("--"+strings.Trim(name.Value, `"`), call.Args[2])
+		}
+	}
+}
+
+// add leaves a name without a value if it occurs twice, so that no result depends on the order of the files.
+func (c constants) add(name string, value ast.Expr) {
+	if _, twice := c[name]; twice {
+		value = nil
+	}
+	c[name] = value
 }
 
 func (c constants) value(e ast.Expr) constant.Value {
@@ -119,6 +214,11 @@ func (c constants) value(e ast.Expr) constant.Value {
 		return constant.MakeFromLiteral(e.Value, e.Kind, 0)
 	case *ast.Ident:
 		return c.value(c[e.Name])
+	case *ast.SelectorExpr:
+		units := map[string]time.Duration{"Millisecond": time.Millisecond, "Second": time.Second, "Minute": time.Minute, "Hour": time.Hour}
+		if unit, ok := units[e.Sel.Name]; ok {
+			return constant.MakeInt64(int64(unit))
+		}
 	case *ast.ParenExpr:
 		return c.value(e.X)
 	case *ast.BinaryExpr:
@@ -134,35 +234,42 @@ func (c constants) value(e ast.Expr) constant.Value {
 	return constant.MakeUnknown()
 }
 
-func withCommas(n int64) string {
-	if n < 1000 {
-		return strconv.FormatInt(n, 10)
+func TestTheManualQuotesTheFiguresOfTheCode(t *testing.T) {
+	table, err := os.ReadFile(figuresFile)
+	if err != nil {
+		t.Fatal(err)
 	}
-	return fmt.Sprintf("%s,%03d", withCommas(n/1000), n%1000)
-}
-
-// inBytes uses the largest unit that gives a whole number.
-func inBytes(n int64) string {
-	units := []string{"B", "KiB", "MiB", "GiB"}
-	for len(units) > 1 && n%1024 == 0 {
-		n, units = n/1024, units[1:]
-	}
-	return withCommas(n) + " " + units[0]
-}
-
-func TestTheManualQuotesTheLimitsOfTheCode(t *testing.T) {
-	r := readRepository(t, os.DirFS("../.."))
-	for page, figures := range figures {
-		for _, wrong := range r.wrongFigures(page, figures) {
-			t.Errorf("%s lacks %s", page, wrong)
-		}
+	for _, wrong := range readRepository(t, os.DirFS("../..")).wrongFigures(string(table)) {
+		t.Errorf("%s: correct the page, or %s", wrong, figuresFile)
 	}
 }
 
 func TestAnOutdatedFigureIsFound(t *testing.T) {
-	r := repository{"a.md": "It takes 4,160\nKiB in 1,024 parts.", "p/p.go": "package p\nconst (a = b + 64<<10; b = 4 << 20; parts = 2 * 1024)"}
-	got := r.wrongFigures("a.md", []figure{{"takes {size}", "p", "a"}, {"in {n} parts", "p", "parts"}, {"{n}", "p", "gone"}})
-	if want := []string{`"in 2,048 parts" for p.parts`, "p.gone is no integer constant of that package alone"}; !slices.Equal(got, want) {
+	r := repository{
+		"a.md":                    "It takes 4,160\nKiB in 1,024 parts, for 15 s, a minute or 2.5 s, and at most 10 minutes.",
+		"docs/reference/flags.md": "| `--retain TIME` | 10m0s | |\n| `--wait TIME` | 1m30s | |",
+		"p/p.go": `package p
+			const (a = b + 64<<10; b = 4 << 20; parts = 2 * 1024; one = 1; pause = 5 * time.Second; lifeMs = 60_000)
+			func f() { c.Tick = cmp.Or(c.Tick, 50*time.Millisecond) }`,
+	}
+	got := r.wrongFigures(`a.md
+		p:a takes {size}
+		p:lifeMs {time} or
+		50*p:Tick or {time},
+		--retain at most {time}
+		p:parts in {n} parts
+		p:one in {n}
+		p:pause {time}, a minute
+		--wait at most {time}
+		p:gone {n}`)
+	want := []string{
+		`a.md lacks "in 2,048 parts" for p:parts`,
+		`a.md lacks "in 1" for p:one`,
+		`a.md lacks "5s, a minute" for p:pause`,
+		`a.md lacks "at most 1m30s" for --wait`,
+		"a.md: the code has no integer p:gone",
+	}
+	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
