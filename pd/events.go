@@ -41,16 +41,17 @@ func (t *term) loadEvents(ctx context.Context, driver string) error {
 // so that it delays no decision of the coordinator.
 func (s *Server) recordEvents(t *term) {
 	failing := false
-	for pause := eventInterval; ; {
+	var pace eventPace
+	for {
 		select {
-		case <-time.After(pause):
+		case <-time.After(pace.pause()):
 		case <-t.ctx.Done():
 			return
 		}
 		now := time.Now()
 		// Monitors may list the events, so these must not name the keys in which replicas differ.
 		status := s.lastStatus(t, false)
-		pause = max(eventInterval, eventPauseFactor*time.Since(now))
+		pace.note(time.Since(now))
 		if status.Phase != cluster.PhaseRunning {
 			continue // Health is incomplete in a new cluster, and under a new leader.
 		}
@@ -66,6 +67,16 @@ func (s *Server) recordEvents(t *term) {
 		}
 		failing = err != nil
 	}
+}
+
+// eventPace holds how long the last two looks at the health took. The shorter one sets the pause, so that one stall of
+// the process does not leave a long gap in the events.
+type eventPace struct{ last, before time.Duration }
+
+func (p *eventPace) note(took time.Duration) { p.last, p.before = took, p.last }
+
+func (p *eventPace) pause() time.Duration {
+	return min(max(eventInterval, eventPauseFactor*min(p.last, p.before)), maxEventInterval)
 }
 
 // recordSplitEvent brings the events up to date with the record of a shard that splits, or has tried to.

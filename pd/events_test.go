@@ -1,10 +1,14 @@
 package pd
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -28,9 +32,11 @@ func (m *moving) awaitEvent(text string, ended bool) (found *pdpb.Event) {
 	return found
 }
 
+const storedEventPrefix = "/miruvor/election-events/"
+
 func storedEvents(t *testing.T, etcd *clientv3.Client) string {
 	t.Helper()
-	resp, err := etcd.Get(slowCall(t), "/miruvor/election-events/", clientv3.WithPrefix())
+	resp, err := etcd.Get(slowCall(t), storedEventPrefix, clientv3.WithPrefix())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,5 +113,97 @@ func TestEventsAreNotStoredWhileAReleasedDriverCanLead(t *testing.T) {
 	list, err := m.client.Placement().ListEvents(slowCall(t))
 	if stored := storedEvents(t, member.Client(t)); err != nil || list.Persistent || stored != "" {
 		t.Errorf("the list is %v, %v, and etcd has %q", list, err, stored)
+	}
+}
+
+// eventRefuser is an etcd that fails the writes of events while "refuses" is set.
+type eventRefuser struct {
+	clientv3.KV
+	refuses atomic.Bool
+	refused atomic.Int32
+}
+
+type refusableTxn struct {
+	clientv3.Txn
+	etcd     *eventRefuser
+	ofEvents bool
+}
+
+func (r *eventRefuser) Txn(ctx context.Context) clientv3.Txn {
+	return &refusableTxn{Txn: r.KV.Txn(ctx), etcd: r}
+}
+
+func (x *refusableTxn) If(conditions ...clientv3.Cmp) clientv3.Txn {
+	x.Txn.If(conditions...)
+	return x
+}
+
+func (x *refusableTxn) Then(writes ...clientv3.Op) clientv3.Txn {
+	x.ofEvents = len(writes) > 0 && strings.HasPrefix(string(writes[0].KeyBytes()), storedEventPrefix)
+	x.Txn.Then(writes...)
+	return x
+}
+
+func (x *refusableTxn) Else(writes ...clientv3.Op) clientv3.Txn {
+	x.Txn.Else(writes...)
+	return x
+}
+
+func (x *refusableTxn) Commit() (*clientv3.TxnResponse, error) {
+	if x.ofEvents && x.etcd.refuses.Load() {
+		x.etcd.refused.Add(1)
+		return nil, errors.New("no space")
+	}
+	return x.Txn.Commit()
+}
+
+func TestEventsThatCannotBeSavedHarmNothing(t *testing.T) {
+	t.Parallel()
+	etcd := member.Client(t)
+	refuser := &eventRefuser{KV: etcd.KV}
+	refuser.refuses.Store(true)
+	etcd.KV = refuser
+	p := startOn(t, etcd, Config{Shards: 2})
+	m := startMoving(t, p.Addr(), 0, 2)
+	for range 3 {
+		m.joinNewest()
+	}
+	waitRunning(t, m.client, 2)
+	term := p.term.Load()
+	waittest.Until(t, "a write fails", func() bool { return refuser.refused.Load() > 0 })
+
+	transfer := &pdpb.ChangeShardRequest{Shard: 1, Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER}
+	if _, err := m.client.Placement().ChangeShard(slowCall(t), transfer); err != nil {
+		t.Fatal(err)
+	}
+	if e := m.awaitEvent("requested by an administrator", true); e.Failed != 0 {
+		t.Errorf("the transfer is %v", e)
+	}
+	refuser.refuses.Store(false)
+	waittest.Until(t, "the events are saved", func() bool {
+		stored := storedEvents(t, etcd)
+		return strings.Contains(stored, "became the leader") && strings.Contains(stored, "requested by an administrator")
+	})
+	if p.term.Load() != term {
+		t.Error("the driver has lost its term")
+	}
+}
+
+func TestEventsSlowDownForALargeClusterButNotForAStall(t *testing.T) {
+	const ms = time.Millisecond
+	var pace eventPace
+	for _, look := range []struct{ took, pause time.Duration }{
+		{ms, eventInterval},
+		{time.Minute, eventInterval},
+		{ms, eventInterval},
+		{60 * ms, eventInterval},
+		{70 * ms, 3 * time.Second},
+		{time.Second, 3500 * ms},
+		{time.Second, maxEventInterval},
+	} {
+		pace.note(look.took)
+		if got := pace.pause(); got != look.pause {
+			t.Errorf("after a look of %v, the pause is %v, want %v", look.took, got, look.pause)
+		}
 	}
 }

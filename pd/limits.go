@@ -87,9 +87,10 @@ const (
 const (
 	// eventInterval is how often the leader looks at the cluster's health. A shorter issue can be missed.
 	eventInterval = time.Second
-	// The pause is at least eventPauseFactor times as long as the last look took, so that a large cluster spends at
-	// most 2 % of the time on it.
+	// In a large cluster, the pause grows to eventPauseFactor times the duration of a look, up to maxEventInterval. So
+	// the looks, which hold the view's lock, take 2 % of the time.
 	eventPauseFactor = 50
+	maxEventInterval = 10 * time.Second
 )
 
 // Limits for answering a request for the cluster's status (health.go).
