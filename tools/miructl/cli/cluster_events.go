@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -9,10 +10,13 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/adminview"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newClusterEvents(e *env) *cobra.Command {
@@ -28,6 +32,9 @@ line, and so does a scheduler's series of operations. A ~ marks an end that fell
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.Placement().ListEvents(ctx)
+				if status.Code(err) == codes.Unimplemented {
+					return exit.Refusal(errors.New("the placement driver runs a release that keeps no events: upgrade it"))
+				}
 				if err != nil {
 					return e.Explain(err)
 				}
@@ -40,7 +47,7 @@ line, and so does a scheduler's series of operations. A ~ marks an end that fell
 			})
 		},
 	}
-	c.Flags().DurationVar(&since, "since", 0, "leave out the events that ended longer ago than this")
+	c.Flags().Var((*spanFlag)(&since), "since", "leave out the events that ended longer ago than this, such as 12h or 2d")
 	return c
 }
 

@@ -7,6 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -40,6 +43,10 @@ func TestClusterEventsListsThePast(t *testing.T) {
 		got = pd.run("cluster", "events", "--since", "1d", "-o", "json")
 		if err := json.Unmarshal([]byte(got.out), &recent); err != nil || len(recent.Events) != 2 {
 			t.Errorf("the last day: %v: %s%s", err, got.out, got.err)
+		}
+		pd.placement.fails = status.Error(codes.Unimplemented, "unknown method")
+		if got := pd.run("cluster", "events"); got.code == 0 || !strings.Contains(got.err, "upgrade it") {
+			t.Errorf("with an old placement driver: exit code %d: %s", got.code, got.err)
 		}
 	})
 }

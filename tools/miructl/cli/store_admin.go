@@ -178,7 +178,7 @@ func (v oneStoreView) show(out io.Writer) {
 	}
 	if p := v.Process; p != nil {
 		uptime := (time.Duration(p.UptimeMs) * time.Millisecond).Truncate(time.Second)
-		rows = append(rows, table.Row{"version", p.Version}, table.Row{"last report", fmt.Sprintf("up for %v, using %.2f cores and %s of memory",
+		rows = append(rows, table.Row{"version", p.Version}, table.Row{"process", fmt.Sprintf("up for %v, using %.2f cores and %s of memory",
 			uptime, p.CPUCores, bytesText(p.ResidentBytes))})
 	}
 	fmt.Fprintf(out, "store %d\n\n", v.ID)
