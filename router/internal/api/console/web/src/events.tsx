@@ -1,6 +1,6 @@
 // The page with the health entries and operations of the last days.
 import { useState } from "preact/hooks";
-import { dateAndClock, duration } from "./format";
+import { clock, dateAndClock, duration } from "./format";
 import { Icon } from "./icons";
 import { Badge, Card, Choice, Empty, Notice, Sentence, ShardLink, StoreLink, type Tone } from "./parts";
 import { usePoll } from "./poll";
@@ -44,6 +44,7 @@ function EventRow({ event }: { event: ClusterEvent }) {
         <p>
           <Sentence text={event.what} /> {event.outage && <Badge tone="bad">outage</Badge>}{" "}
           {!event.ended && <Badge tone={tone}>ongoing</Badge>}
+          {event.ended && event.type === "issue" && <Badge tone="good">resolved</Badge>}
         </p>
         <p class="muted">
           <Period event={event} />. {event.remark && <Sentence text={event.remark} />} <MapLink event={event} />
@@ -53,19 +54,27 @@ function EventRow({ event }: { event: ClusterEvent }) {
   );
 }
 
-function Period({ event: { began, ended, end_estimated } }: { event: ClusterEvent }) {
-  const time = (at: string) => <time dateTime={at}>{dateAndClock(Date.parse(at))}</time>;
+function Period({ event: { type, began, ended, end_estimated } }: { event: ClusterEvent }) {
+  const time = (at: string, format = dateAndClock) => <time dateTime={at}>{format(Date.parse(at))}</time>;
   if (!ended) return <>Since {time(began)}</>;
   if (ended === began) return time(began);
+  const sameDay = new Date(began).toDateString() === new Date(ended).toDateString();
+  const end = time(ended, sameDay ? clock : dateAndClock);
+  if (type === "election")
+    return (
+      <>
+        First {time(began)}, last {end}
+      </>
+    );
   return (
     <>
       From {time(began)} to {end_estimated && "about "}
-      {time(ended)} ({duration(Date.parse(ended) - Date.parse(began))})
+      {end} ({duration(Date.parse(ended) - Date.parse(began))})
     </>
   );
 }
 
 function MapLink({ event: { store, shard } }: { event: ClusterEvent }) {
-  if (store) return <StoreLink id={store} />;
-  return shard ? <ShardLink id={shard} /> : null;
+  if (store) return <StoreLink id={store}>Show the store</StoreLink>;
+  return shard ? <ShardLink id={shard}>Show the shard</ShardLink> : null;
 }

@@ -22,6 +22,9 @@ it("shows that a store died and returned while nobody looked, also under the nex
   const fact = (name: string) => panel.locator(".facts div", { has: page.getByText(name, { exact: true }) });
   const row = page.getByRole("listitem").filter({ hasText: new RegExp(`^Store ${store.id} at \\S+ is (disc|down)`) });
 
+  // A shard refuses to split while its leader moves.
+  await until("the split to begin", () => cluster.ctl("shard", "split", "1", "--yes").then(() => true));
+  await until("its end", async () => /Z +operation +shard 1: split/.test(await cluster.ctl("cluster", "events")));
   await cluster.ctl("config", "set", "store.down-after", "6s");
   cluster.kill(store);
   await page.goto(`${cluster.consoleUrl}#/map/store/${store.id}`);
@@ -35,9 +38,9 @@ it("shows that a store died and returned while nobody looked, also under the nex
   cluster.restart(store);
   await until("the end of the event", async () => (await death())?.ended !== undefined);
   await cluster.healthy();
-  await cluster.ctl("shard", "split", "1", "--yes");
-  await cluster.ctl("op", "watch");
-  await until("the split", async () => /[Z\d] +operation +shard 1: split/.test(await cluster.ctl("cluster", "events")));
+  // The driver sees the halt only after it has saved what it saw before.
+  await cluster.ctl("halt");
+  await until("the halt", async () => (await cluster.ctl("cluster", "events")).includes("halted"));
   const before = await death();
   cluster.kill(cluster.pd[0]);
   await until("the end of the driver", () => !isRunning(cluster.pd[0].pid));
@@ -46,14 +49,15 @@ it("shows that a store died and returned while nobody looked, also under the nex
   assert.deepEqual(await death(), before);
 
   await page.goto(`${cluster.consoleUrl}#/events`);
-  await row.getByText(/^From .* to .* \(\d.* s\)/).waitFor();
+  await row.getByText(/^From .* to .* \(\d.* (s|min)\)/).waitFor();
+  await row.getByText("resolved").waitFor();
   await page.getByText(/^Shard 1: split into shards/).waitFor();
   await inspect(page, "events");
   await page.getByRole("button", { name: "Operations" }).click();
   await row.waitFor({ state: "detached" });
   await page.getByRole("button", { name: "Issues" }).click();
 
-  await row.getByRole("link", { name: `Store ${store.id}` }).click();
+  await row.getByRole("link", { name: "Show the store" }).click();
   for (const [name, value] of [
     ["Version", /^v\d+\.\d+/],
     ["Uptime", /^\d.* (s|min)$/],
