@@ -17,7 +17,10 @@ export function EventsPage() {
     <>
       {error && <Notice tone="warn" text={error.message} />}
       {data?.caveat && <Notice tone="info" text={data.caveat} />}
-      <Card title="Events" aside={<Choice label="Type" options={filters} value={filter} onChange={setFilter} />}>
+      <Card
+        title="Events"
+        aside={<Choice<Filter> label="Type" options={filters} value={filter} onChange={setFilter} />}
+      >
         {data && shown.length === 0 && <Empty>Nothing of this type has happened in the last days.</Empty>}
         <ul class="operations">
           {shown.map((event) => (

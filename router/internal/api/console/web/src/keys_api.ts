@@ -58,14 +58,12 @@ export async function scan(place: Place, prefix: Bytes, after?: Bytes): Promise<
       : `v1/scan?${selection(place)}&keys_only&limit=${pageSize + 1}&${range}`,
   );
   if (error) throw new ApiError(503, error.message);
-  const entries = records
-    .slice(0, pageSize)
-    .map(({ key, key_base64, version, expires, type }) => ({
-      key: bytesOfField(key, key_base64),
-      version,
-      expires,
-      type,
-    }));
+  const entries = records.slice(0, pageSize).map(({ key, key_base64, version, expires, type }) => ({
+    key: bytesOfField(key, key_base64),
+    version,
+    expires,
+    type,
+  }));
   return { entries, until: records.length > pageSize ? entries.at(-1)?.key : undefined };
 }
 
