@@ -7,7 +7,7 @@ import * as calls from "./calls.js";
 import type { Cluster } from "./cluster.js";
 import { ClaimLostError, closedError, type MiruvorError, mayPass, own, RefusedError } from "./errors.js";
 import * as limits from "./limits.js";
-import { type Bytes, type Condition, positive } from "./ops.js";
+import { type Comparison, type Condition, positive } from "./ops.js";
 import type { KeyValue, Outcome } from "./results.js";
 import { detached } from "./tracing.js";
 import { Watch, type WatchEvent } from "./watch.js";
@@ -197,7 +197,7 @@ export class Contender {
  */
 export class Claim {
   /** A comparison for txn that holds only while the key is this claim's. */
-  readonly held: { key: Bytes; when: { value: Bytes } };
+  readonly held: Comparison;
   readonly #contender: Contender;
   readonly #end = new AbortController();
   #sinceRenewal: () => number;

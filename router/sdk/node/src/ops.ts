@@ -26,10 +26,10 @@ export interface KeyRange {
 
 /**
  * To replace what get has returned, give `record ?? "absent"`. For no condition, leave `when` out. No key has the
- * version 0, so that condition fails, with a warning. A version may be a decimal string, as JSON.stringify writes it.
- * Any other version, such as a number or undefined, throws a TypeError.
+ * version 0, so that condition fails, with a warning. The decimal string that JSON.stringify writes for a version
+ * works too; in TypeScript, convert it with BigInt. Any other version, such as a number, throws a TypeError.
  */
-export type Condition = "absent" | "present" | { version: bigint | string } | { value: Bytes };
+export type Condition = "absent" | "present" | { version: bigint } | { value: Bytes };
 
 export interface PutOptions {
   /** Without this or keepTtl the record never expires. */
