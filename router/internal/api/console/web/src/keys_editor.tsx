@@ -5,7 +5,7 @@ import { size } from "./format";
 import { useTask } from "./hooks";
 import { type Entry, type Expiry, read, remove, type Stored, write } from "./keys_api";
 import { Elements } from "./keys_elements";
-import { expiryText, maxShownBytes } from "./keys_parts";
+import { BackToList, expiryText, maxShownBytes } from "./keys_parts";
 import type { Place } from "./keys_place";
 import { Card, Dialog, Empty, Facts, Notice } from "./parts";
 
@@ -63,7 +63,7 @@ export function Editor({ place, name, prefix, changed, onOpen, onChange }: Props
   };
   return (
     <div ref={frame} class="editor stack" tabIndex={-1}>
-      <Card title={name === "" ? "New key" : "Key"}>
+      <Card title={name === "" ? "New key" : "Key"} aside={<BackToList onClick={() => onOpen(null)} />}>
         {name !== "" && <p class="bytes name">{show(name)}</p>}
         {error && <Notice tone="bad" text={error} />}
         {record === null && name !== "" && <Notice tone="info" text="this key does not exist; saving creates it" />}

@@ -4,7 +4,7 @@ import { errorOf } from "./api";
 import { type Bytes, bytesOfField, hex } from "./bytes";
 import { plural } from "./format";
 import { type Element, type Piece, pageSize, readElements } from "./keys_api";
-import { expiryText, Pager, Value } from "./keys_parts";
+import { expiryNote, Pager, Value } from "./keys_parts";
 import type { Place } from "./keys_place";
 import { Card, Empty, Notice, Table } from "./parts";
 
@@ -31,11 +31,10 @@ const kinds: Record<string, Kind | undefined> = {
 };
 
 function FieldValue({ of }: { of: Element }) {
-  const expiry = expiryText(of.expires);
   return (
     <>
       {value(of)}
-      {of.expires && <small class="muted"> {expiry.replace(/^in/, "expires in")}</small>}
+      {of.expires && <small class="muted"> {expiryNote(of.expires)}</small>}
     </>
   );
 }
@@ -114,7 +113,10 @@ export function Elements({ place, name, version }: Props) {
         onNext={next === undefined ? undefined : () => setTrail([...earlier, offset, next])}
       >
         <form key={offset} onSubmit={jump}>
-          <input name="position" aria-label="Position" type="number" min={0} required defaultValue={String(offset)} />
+          <label>
+Position
+<input name="position" type="number" min={0} required defaultValue={String(offset)} />
+</label>
           <button type="submit">Go</button>
         </form>
       </Pager>

@@ -3,12 +3,12 @@ import { errorOf } from "./api";
 import { type Bytes, show } from "./bytes";
 import { size } from "./format";
 import { type EtcdRecord, readEtcd } from "./keys_api";
-import { expiryText, Value } from "./keys_parts";
+import { BackToList, expiryText, Value } from "./keys_parts";
 import type { Place } from "./keys_place";
 import { Card, Facts, Notice } from "./parts";
 
 /** Shows one key of an etcd. Only etcd's API may change it. */
-export function EtcdKey({ place, name }: { place: Place; name: Bytes }) {
+export function EtcdKey({ place, name, onClose }: { place: Place; name: Bytes; onClose(): void }) {
   const [{ record, error }, setLoaded] = useState<{ record?: EtcdRecord | null; error?: string }>({});
   const frame = useRef<HTMLDivElement>(null);
   useEffect(() => {
@@ -20,7 +20,7 @@ export function EtcdKey({ place, name }: { place: Place; name: Bytes }) {
   }, [place, name]);
   return (
     <div ref={frame} class="editor" tabIndex={-1}>
-      <Card title="Key" aside="change it through etcd's API">
+      <Card title="Key" aside={<BackToList onClick={onClose} />}>
         <p class="bytes name">{show(name)}</p>
         {error && <Notice tone="bad" text={error} />}
         {record === null && <Notice tone="info" text="this key does not exist" />}
@@ -39,6 +39,7 @@ export function EtcdKey({ place, name }: { place: Place; name: Bytes }) {
             <p class="stored">
               <Value whole bytes={record.value} />
             </p>
+            <p class="muted">To change this key, use etcd's API.</p>
           </>
         )}
       </Card>

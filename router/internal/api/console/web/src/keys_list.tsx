@@ -3,7 +3,7 @@ import { errorOf } from "./api";
 import { type Bytes, show } from "./bytes";
 import { plural } from "./format";
 import { type Entry, type Page, scan } from "./keys_api";
-import { expiryText, Pager } from "./keys_parts";
+import { expiryNote, Pager } from "./keys_parts";
 import { describe, linkTo, type Place } from "./keys_place";
 import { Card, Empty, Notice } from "./parts";
 import type { Keyspace } from "./types";
@@ -102,7 +102,7 @@ export function KeyList({ list: { page, error, turnTo }, place, prefix, keyspace
             <button type="button" aria-current={key === opened} onClick={() => onOpen(key)}>
               <span class="bytes">{show(key)}</span>
               {type && <small>{type}</small>}
-              {expires && <small>{expiryText(expires)}</small>}
+              {expires && <small>{expiryNote(expires)}</small>}
             </button>
           </li>
         ))}

@@ -15,6 +15,20 @@ export function expiryText(expires?: string): string {
   return left > 0 ? `in ${duration(Math.ceil(left / 1000) * 1000)}` : "expired";
 }
 
+/** Gives an expiry where no label says what the time means. */
+export function expiryNote(expires: string): string {
+  return expiryText(expires).replace(/^in/, "expires in");
+}
+
+/** On a phone, the list of keys is below the open key and all its elements. */
+export function BackToList({ onClick }: { onClick(): void }) {
+  return (
+    <button type="button" class="small back-to-list" onClick={onClick}>
+      Back to the list
+    </button>
+  );
+}
+
 /** Plain text appears as it is, so that JSON keeps its backslashes. Anything else is escaped like a key, and says so. */
 export function Value({ bytes, whole = false }: { bytes: Bytes; whole?: boolean }) {
   const [expanded, setExpanded] = useState(whole);

@@ -455,6 +455,35 @@ describe("the console", () => {
     }
   });
 
+  it("gives the user of an etcd only the keys that it may read there", async () => {
+    const file = join(cluster.dir, "password");
+    const admin = (...args: string[]) => cluster.ctl(...args, "--user", "admin", "--password-file", file);
+    await admin("namespace", "create", "kube", "--etcd");
+    await admin("user", "add", "kube", "--namespace", "kube", "--role", "shop", "--new-password-file", file);
+    const status = async (user: string, query: string) => {
+      const Authorization = `Basic ${btoa(`${user}:${readFileSync(file, "utf8")}`)}`;
+      const response = await fetch(`${cluster.consoleUrl}api/etcd?${query}`, {
+        headers: { Authorization, "X-Miruvor-Console": "1" },
+      });
+      await response.text();
+      return response.status;
+    };
+    // The role shop may read the prefix live/. The user shop has it in the root.
+    const live = "namespace=kube&start=live/&end=live0";
+    await until("the etcd", async () => (await status("kube", live)) === 200);
+    for (const [user, query, want] of [
+      ["kube", "namespace=kube&key=live/a", 200],
+      ["kube", "namespace=kube&key=other", 403],
+      ["kube", "namespace=kube&start=live/", 403],
+      ["kube", "namespace=kube", 403],
+      ["shop", live, 403],
+      ["wiki", live, 403],
+      ["admin", "namespace=kube", 200],
+    ] as const) {
+      assert.equal(await status(user, query), want, `${user} with ${query}`);
+    }
+  });
+
   it("is gone with --no-console", async () => {
     cluster.kill(cluster.router);
     await routerGone();

@@ -28,15 +28,17 @@ it("shows an etcd's state, and its keys as its clients name them", async (t) => 
   await page.goto(`${cluster.consoleUrl}#/load`);
   const cells = page.getByRole("table", { name: "etcds" }).getByRole("cell");
   const hotKey = page.getByRole("table", { name: "Hot keys" }).getByText("/registry/pods/web (etcd etcd)");
+  let link = ""; // the key is hot only while it is being read
   await until("the state and the key", async () => {
     await (await call("kv/range", { key })).text();
     assert.deepEqual(await cells.allTextContents(), ["etcd", "2", "never", "60 min", "1", "1", "0"]);
-    return hotKey.isVisible();
+    [link = ""] = await hotKey.getByRole("link").evaluateAll((all: HTMLAnchorElement[]) => all.map((a) => a.href));
+    return link !== "";
   });
   await inspect(page, "etcds");
   await watch?.cancel();
 
-  await page.getByRole("table", { name: "Hot keys" }).getByRole("link", { name: "/registry/pods/web" }).click();
+  await page.goto(link);
   const button = (name: string | RegExp) => page.getByRole("button", { name, exact: true });
   await button("/registry/pods/web").waitFor();
   assert.ok((await call("lease/grant", { ID: 255, TTL: 900 })).ok);
@@ -45,7 +47,7 @@ it("shows an etcd's state, and its keys as its clients name them", async (t) => 
   assert.ok((await call("kv/deleterange", { key: btoa("/many/100") })).ok);
   await page.getByLabel("Prefix").fill("");
   await button("Find").click();
-  await button(/^\/leased in 1[45] min/).click();
+  await button(/^\/leased expires in 1[45] min/).click();
   await page.getByText("k8s\\x00<b>\\xff").waitFor();
   await page.getByText("ff", { exact: true }).waitFor();
   assert.equal(await button("/many/100").or(button("Save")).or(button("New key")).count(), 0);

@@ -85,7 +85,12 @@ describe("the Keys page", () => {
       await shows(page, job);
       const box = await page.getByRole("cell", { name: "welcome" }).boundingBox();
       assert.ok(box && box.y >= 0 && box.y + box.height <= 800, "the first field needs no scrolling");
-      if (width === 390) await inspect(page, "job");
+      assert.equal(await button(page, "Back to the list").isVisible(), width === 390);
+      if (width !== 390) return;
+      await inspect(page, "job");
+      await page.setViewportSize({ width, height: 800 });
+      await button(page, "Back to the list").click();
+      await shows(page, []);
     });
   }
 
@@ -94,7 +99,7 @@ describe("the Keys page", () => {
     const page = await open(t, "keys/cart?namespace=shop");
     await button(page, "cart").waitFor();
     await page.getByLabel("Database").selectOption("3");
-    await button(page, /^cart in (49|50) min/).click();
+    await button(page, /^cart expires in (49|50) min/).click();
     const field = page.getByRole("textbox", { name: "Value" });
     assert.equal(await field.inputValue(), "three");
     await field.fill("edited");
@@ -106,7 +111,7 @@ describe("the Keys page", () => {
     await page.getByLabel("Namespace").selectOption("(root)");
     await page.getByText("No key has this prefix in database 0 of the root.").waitFor();
     await find(page, "{__ns:shop__}3:ca");
-    await button(page, /^cart in/).waitFor();
+    await button(page, /^cart expires/).waitFor();
     assert.equal(await page.getByLabel("Database").inputValue(), "3");
   });
 
@@ -193,11 +198,13 @@ describe("the Keys page", () => {
     await redis(["SELECT", 4], ["SET", "prices", "1"]);
     const page = await open(t, "load");
     const cell = page.getByRole("table", { name: "Hot keys" }).getByRole("cell", { name: "prices (shop, database 4)" });
+    let link = ""; // the key is hot only while it is being read
     await until("the hot key", async () => {
       await redis(["SELECT", 4], ...Array.from({ length: 500 }, () => ["GET", "prices"]));
-      return cell.isVisible();
+      [link = ""] = await cell.getByRole("link").evaluateAll((all: HTMLAnchorElement[]) => all.map((a) => a.href));
+      return link !== "";
     });
-    await cell.getByRole("link").click();
+    await page.goto(link);
     await button(page, "prices").waitFor();
   });
 });
