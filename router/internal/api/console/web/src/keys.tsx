@@ -125,7 +125,9 @@ function Keys({ at: { namespace, database, key: prefix }, keyspace }: { at: Loca
       <div class="browser">
         <KeyList list={list} place={place} prefix={prefix} keyspace={keyspace} opened={opened} onOpen={setOpened} />
         <div class="stack">
-          {opened !== null && isEtcd && <EtcdKey key={opened} place={place} name={opened} onClose={() => setOpened(null)} />}
+          {opened !== null && isEtcd && (
+            <EtcdKey key={opened} place={place} name={opened} onClose={() => setOpened(null)} />
+          )}
           {opened !== null && !isEtcd && (
             <Editor
               key={opened}

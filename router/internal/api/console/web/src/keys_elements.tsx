@@ -114,9 +114,9 @@ export function Elements({ place, name, version }: Props) {
       >
         <form key={offset} onSubmit={jump}>
           <label>
-Position
-<input name="position" type="number" min={0} required defaultValue={String(offset)} />
-</label>
+            Position
+            <input name="position" type="number" min={0} required defaultValue={String(offset)} />
+          </label>
           <button type="submit">Go</button>
         </form>
       </Pager>
