@@ -122,7 +122,7 @@ export function Elements({ place, name, version }: Props) {
       </Pager>
       {piece?.elements.length === 0 && <Empty>{offset > 0 ? "Nothing is at this position." : "It is empty."}</Empty>}
       {kind && piece && piece.elements.length > 0 && (
-        <div class="elements">
+        <div class="elements" data-type={piece.type}>
           <Table key={offset} label={title} columns={Object.keys(kind.columns)}>
             {piece.elements.map((element, i) => (
               // biome-ignore lint/suspicious/noArrayIndexKey: a list may repeat a value

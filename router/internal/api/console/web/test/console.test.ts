@@ -167,7 +167,7 @@ describe("the console", () => {
     await page.getByRole("row", { name: "put typed/h hash: hset" }).waitFor();
     await page.reload();
     await button(page, "typed/h hash").click();
-    await page.getByRole("row", { name: "field value" }).waitFor();
+    await page.getByRole("row", { name: "field value", exact: true }).waitFor();
     assert.equal(await button(page, "Save").count(), 0);
     await inspect(page, "collection");
     const { traffic } = await page.evaluate(async () => {
