@@ -32,7 +32,7 @@ import (
 //	other workers pageShared
 //	readers       expiryAwaited, leaseExpired
 //	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, unsyncedGate, writeLocked,
-//	              turnBegan, turnEnded, writeTimed
+//	              precedenceBegan, precedenceEnded, writeTimed
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
 //	any loop      callback
 //	reply budget  writeReserved

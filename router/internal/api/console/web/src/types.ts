@@ -1,4 +1,4 @@
-// The responses of the API: see state.go, snapshot.go and login.go, and internal/adminview.
+// The responses of the API: see state.go, state_cache.go and login.go, and internal/adminview.
 
 export interface Session {
   has_users: boolean;
