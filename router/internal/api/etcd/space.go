@@ -130,6 +130,9 @@ type head struct {
 
 func (s *space) route() Route { return s.cluster.Route(s.headKey) }
 
+// isPresent reports whether a check is of the shard's present formation.
+func (s *space) isPresent(c *stampCheck) bool { return c != nil && c.Formation == s.route().Formation }
+
 // head reads the head linearizably.
 func (s *space) head(ctx context.Context) (head, error) {
 	h, _, err := s.fetch(ctx)
@@ -191,7 +194,7 @@ func (s *space) checkHead(ctx context.Context, value []byte, version uint64, see
 		return h, false, err
 	}
 	checked := s.stamped.Load()
-	stamped := h.Stamp.Version == version && checked != nil && checked.Formation == s.route().Formation && h.Revision >= checked.revision
+	stamped := h.Stamp.Version == version && s.isPresent(checked) && h.Revision >= checked.revision
 	if stamped && !seen.IsLost(&h.Head) {
 		s.seen.note(h.Revision, version)
 		return h, true, nil

@@ -100,7 +100,8 @@ type headWait struct {
 	ended chan uint64 // the version that may be outdated, or zero
 }
 
-// until returns when the head's version may differ from "seen", or a scan is urged. It returns false if ctx has ended.
+// until returns when the head's version may differ from "seen", or a scan is urged. It also returns when the shard has
+// a new formation, because a recovery that has kept the head needs a jump all the same. It returns false if ctx has ended.
 func (w *headWait) until(ctx context.Context, seen uint64, urged <-chan struct{}) bool {
 	for ctx.Err() == nil {
 		if !w.sent {
@@ -125,7 +126,7 @@ func (w *headWait) send(ctx context.Context, seen uint64) {
 	switch response, err := w.space.cluster.Wait(ctx, w.space.headKey, seen); {
 	case err != nil:
 		pause(ctx, watchRetryPause)
-	case !response.GetChanged():
+	case !response.GetChanged() && w.space.isPresent(w.space.stamped.Load()):
 		seen = 0
 	}
 	w.ended <- seen

@@ -270,6 +270,41 @@ func TestAJumpEndsOldWatchesAndStallsNoNewOne(t *testing.T) {
 	}
 }
 
+// A recovery that has kept every write leaves the head as it is. No lease expires before the jump, so the watch must cause it.
+func TestAWatchAloneLearnsOfARecovery(t *testing.T) {
+	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
+		s := f.watch(keysFrom("a", "", 0))
+		f.grant(1, 10)
+		_, err := f.kv.Put(f.ctx, &pb.PutRequest{Key: []byte("a"), Value: []byte("v"), Lease: 1})
+		f.check(err)
+		s.drain()
+		f.shard.recover()
+		r := s.next()
+		if r == nil || !r.Canceled || r.CompactRevision < 1<<30 {
+			t.Fatalf("after the recovery, the watch gets %v", r)
+		}
+		s.start(keysFrom("a", "", r.CompactRevision))
+		f.shard.advance(11 * time.Second)
+		s.want(fmt.Sprintf("1: deleted a=@0.%d.0", r.CompactRevision+1))
+	})
+}
+
+func TestASplitCostsAnIdleWatchOneCheck(t *testing.T) {
+	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
+		s := f.watch(keysFrom("a", "", 0))
+		s.want()
+		requests, _ := f.shard.cost(func() {
+			f.shard.update(true, func() { f.shard.route.Generation++ })
+			time.Sleep(time.Hour) // virtual time
+		})
+		if requests != 3 {
+			t.Errorf("the split took %d requests, want a scan, the empty command, and another scan", requests)
+		}
+		f.put("a", "v")
+		s.want("0: a=v@2.2.1")
+	})
+}
+
 // failAll makes every request fail, until the result is called.
 func failAll(f *fixture, reason kvpb.Reason, leaderless bool) (mend func()) {
 	f.shard.update(false, func() { f.shard.route.Leaderless = leaderless })

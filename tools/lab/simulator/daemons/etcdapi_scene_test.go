@@ -198,6 +198,11 @@ func (s *etcdScene) moveLeader() {
 	s.operate(func(p placement) string { return fmt.Sprint("move ", p.shard, " --from ", p.leaderID) })
 }
 
+func (s *etcdScene) syncAtIntervals() {
+	s.must(s.miructl(s.ctx, "config set wal.sync interval --yes"))
+	time.Sleep(10 * time.Second) // in virtual time, until the stores have the setting
+}
+
 // restart kills machines, and starts them again after a time.
 func (s *etcdScene) restart(after time.Duration, machines ...*machine) {
 	s.kill(machines)

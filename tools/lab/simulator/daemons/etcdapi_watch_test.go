@@ -235,9 +235,15 @@ func TestEtcdRestoreOrRecoveryRaisesTheRevisionAndEndsOldWatches(t *testing.T) {
 			return func() { s.must(s.miructl(s.ctx, "backup restore --namespace etcd --replace --yes", dir)) }
 		},
 		"power failure without syncs": func(s *etcdScene) func() {
-			s.must(s.miructl(s.ctx, "config set wal.sync interval --yes"))
-			time.Sleep(10 * time.Second) // in virtual time, until the stores have the setting
+			s.syncAtIntervals()
 			return s.losePower
+		},
+		"power failure that loses nothing": func(s *etcdScene) func() {
+			s.syncAtIntervals()
+			return func() {
+				time.Sleep(5 * time.Second) // in virtual time, until the stores have synced
+				s.losePower()
+			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
