@@ -526,7 +526,7 @@ release-check release-status long-check: export STEP_SETTINGS = $(strip $(shell 
 	$(call settings,ROCKSDB SHORT SLOW_TESTS PKG RUN REPEATS FLAKE_TIME E2E SCENARIOS SEEDS FROM MODEL FUZZTIME MUTANTS MUTANT_SEEDS CHAOS_MUTANTS) \
 	$(call settings,ROUNDS STORAGE_ROUNDS PAIRS PAIR_SEEDS INCREMENTS JOBS SSH_STORES BEFORE UPGRADES RACE))
 
-release-check: ## The gate of a release: a short form of every long check, in under an hour; needs root and FUSE. Skips what has passed, unless FRESH=1.
+release-check: ## The gate of a release: a short form of every long check; needs root and FUSE. Skips what has passed, unless FRESH=1.
 long-check: ## The same steps at their full size, which take many hours. The workflows run them weekly.
 # With MAKE in place of MAKE_COMMAND, `make -n` would run the script, which would record every step as passed.
 release-check long-check: deps-runner dist build
