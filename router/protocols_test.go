@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -307,6 +308,7 @@ func TestTheAdministrativeCallsOfGRPCAreAudited(t *testing.T) {
 			}
 			request := strings.NewReplacer("KEY", ownKey, "CUT", `"lost"`, `"admin"`, `"reader"`, `create: true`, `history_ms: 60000`).Replace(borderCalls[name])
 			isDenied(withToken(t, s.admin), t, s.Fixture, method, request)
+			synctest.Wait() // A stream gets its line when it ends, which is after its first response.
 			if !s.isAudited(`"user":"admin"`, `"action":"`+action+`"`) {
 				t.Errorf("%s has no line in the audit log", name)
 			}
