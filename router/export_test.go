@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"errors"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -38,6 +39,16 @@ func (r *Router) AddrOf(p *protocol.Protocol) string { return r.addrs[p] }
 // AccountsOf returns a protocol's accounts, and that of the dispatcher's requests.
 func (r *Router) AccountsOf(p *protocol.Protocol) (own protocol.Accounts, requests *budget.Account) {
 	return p.Memory(r.accounts), r.accounts.Requests
+}
+
+// DrainBeforeServing stops a router whose frontends have not begun to serve, and returns what they then report.
+func (r *Router) DrainBeforeServing(ctx context.Context) (err error) {
+	defer r.release()
+	for _, f := range r.frontends {
+		f.Drain(ctx)
+		err = errors.Join(err, f.Serve())
+	}
+	return err
 }
 
 // Protocols returns the protocols for which a router can open a port.

@@ -39,7 +39,7 @@ func (p port) isOff() bool { return *p.addr == Off && p.Protocol != protocol.GRP
 // frontend serves one client protocol. Its port is opened when the frontend is created, before Serve is called.
 type frontend interface {
 	Addr() string
-	// Serve handles clients until Drain is called, and then returns nil.
+	// Serve handles clients until Drain is called, and then returns nil. Drain may come first.
 	Serve() error
 	// Drain stops accepting connections, and waits for the running requests. When ctx ends, it aborts those that are
 	// still running. It need not reject new requests, because the router already does so.

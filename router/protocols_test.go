@@ -89,15 +89,8 @@ func openPort(t *testing.T, p *protocol.Protocol, o portOptions) *portScene {
 			user(&s.admin, &pdpb.User{Name: "admin", Roles: []string{access.RoleAdmin}}),
 		},
 	}
-	arguments := []string{
-		"--audit-log", s.auditLog, "--default-timeout", "1h", "--" + p.AddrFlag, "127.0.0.1:0", "--" + p.ClientsFlag, fmt.Sprint(cmp.Or(o.maxClients, 100)),
-	}
-	var c router.Config
-	flags := pflag.NewFlagSet("router", pflag.ContinueOnError)
-	router.Daemon(&c).Flags(flags)
-	if err := flags.Parse(arguments); err != nil {
-		t.Fatal(err)
-	}
+	c := configOf(t,
+		"--audit-log", s.auditLog, "--default-timeout", "1h", "--"+p.AddrFlag, "127.0.0.1:0", "--"+p.ClientsFlag, fmt.Sprint(cmp.Or(o.maxClients, 100)))
 	if o.ceiling {
 		c.DivideMemory(512 * plans.MiB)
 	}
@@ -109,6 +102,16 @@ func openPort(t *testing.T, p *protocol.Protocol, o portOptions) *portScene {
 		t.Fatal(err)
 	}
 	return s
+}
+
+// configOf returns the configuration of a router that is started with these arguments.
+func configOf(t *testing.T, arguments ...string) (c router.Config) {
+	flags := pflag.NewFlagSet("router", pflag.ContinueOnError)
+	router.Daemon(&c).Flags(flags)
+	if err := flags.Parse(arguments); err != nil {
+		t.Fatal(err)
+	}
+	return c
 }
 
 func (s *portScene) as(token string) protocolClient {
@@ -281,6 +284,23 @@ func TestEveryProtocolCountsTheMemoryOfARunningWrite(t *testing.T) {
 		}
 		waittest.Until(t, "its memory is free", func() bool { return requests.UsedBytes()+held.UsedBytes() == 0 })
 	})
+}
+
+func TestEveryProtocolStopsCleanlyBeforeItHasBegunToServe(t *testing.T) {
+	for _, p := range protocol.All {
+		t.Run(p.Name, func(t *testing.T) {
+			c := configOf(t, "--"+p.AddrFlag, "127.0.0.1:0")
+			c.Addr, c.RedisAddr, c.HTTPAddr, c.MetricsAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+			c.Placement = routertest.Placement{Cluster: routertest.New(t, 1, 1)}
+			r, err := router.New(c)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := r.DrainBeforeServing(t.Context()); err != nil {
+				t.Errorf("the router ends with %v", err)
+			}
+		})
+	}
 }
 
 // auditedCalls has the action in the audit log of each of borderCalls that gets a line, and "" for the other calls that

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"strings"
 
@@ -147,7 +148,12 @@ func (f *Server) setHealth(s healthpb.HealthCheckResponse_ServingStatus) {
 }
 
 // Serve answers calls until Drain is called.
-func (f *Server) Serve() error { return f.server.Serve(f.listener) }
+func (f *Server) Serve() error {
+	if err := f.server.Serve(f.listener); !errors.Is(err, grpc.ErrServerStopped) {
+		return err
+	}
+	return nil // Drain came first.
+}
 
 // Drain waits for open calls until ctx ends, and aborts the rest.
 func (f *Server) Drain(ctx context.Context) {
