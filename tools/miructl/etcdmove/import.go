@@ -72,6 +72,14 @@ func (r *Import) run(ctx context.Context, to namespace, from Source) (Moved, err
 		Cluster: r.Cluster, Terminal: r.Terminal, Namespace: status.Namespace, Patience: r.Patience,
 		Records: func(historyMs uint64) backup.Records { return keys.records(read, historyMs) }, Bytes: keys.bytes,
 	}
+	if r.needsEmpty(status) { // A client may write until the namespace is closed.
+		load.CheckClosed = func(ctx context.Context) error {
+			if err := checkEmpty(ctx, to); err != nil {
+				return nothingImported(ctx, err)
+			}
+			return nil
+		}
+	}
 	if err := load.Run(ctx, to.kv); err != nil {
 		return moved, err
 	}
@@ -129,12 +137,21 @@ func (r *Import) checkTarget(ctx context.Context, to namespace) (*pdpb.Namespace
 	if _, err := to.kv.SetGate(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: access.NamespaceOf(status.Namespace).Prefix()}}); err != nil {
 		return nil, err
 	}
-	if r.Replace || status.Namespace.Restoring != 0 { // An unfinished replacement has given up the former keys.
-		return status, nil
+	if r.needsEmpty(status) {
+		return status, checkEmpty(ctx, to)
 	}
+	return status, nil
+}
+
+// needsEmpty is false after an unfinished replacement, which has given up the former keys.
+func (r *Import) needsEmpty(status *pdpb.NamespaceStatus) bool {
+	return !r.Replace && status.Namespace.Restoring == 0
+}
+
+func checkEmpty(ctx context.Context, to namespace) error {
 	content, err := to.firstContent(ctx)
 	if err == nil && content != "" {
-		err = exit.Negative(fmt.Errorf("namespace %s is not empty, but has %s: --replace deletes all that it has", r.Namespace, content))
+		err = exit.Negative(fmt.Errorf("namespace %s is not empty, but has %s: --replace deletes all that it has", to.name, content))
 	}
-	return status, err
+	return err
 }

@@ -245,6 +245,23 @@ func TestAnImportRefusesWhatItWouldDestroyOrCannotHold(t *testing.T) {
 	}
 }
 
+func TestAnImportKeepsAWriteThatComesJustBeforeTheNamespaceIsClosed(t *testing.T) {
+	c, source := newCluster(t), snapshotOf(t, nil, key("new", 5, 0))
+	put := func(name string) etcd.Outcome {
+		return c.send(etcd.Command{Kind: etcd.Transact, Txn: etcd.Txn{Then: []etcd.Op{{Kind: etcd.Put, Span: etcd.Span{Key: []byte(name)}}}}})
+	}
+	late := sync.OnceValue(func() etcd.Outcome { return put("late") })
+	c.Driver.OnChange(func(string) error { late(); return nil })
+	_, err := c.newImport().Run(t.Context(), pipeOf(source))
+	admintest.ExpectExit(t, err, exit.CodeNo, "nothing was imported: namespace k8s is not empty, but has the key late")
+	if next := put("next"); next.Revision != late().Revision+1 {
+		t.Errorf("%+v has followed %+v", next, late())
+	}
+	if _, moved := c.export(); moved.Keys != 2 {
+		t.Errorf("the namespace has %+v", moved)
+	}
+}
+
 func TestAnImportCanBeInterruptedAtEachRequestAndRepeated(t *testing.T) {
 	slowtest.Skip(t)
 	former := snapshotOf(t, map[int64]int64{1: 3600}, key("old", 5, 1))

@@ -21,6 +21,9 @@ type Load struct {
 	Terminal admin.Terminal
 
 	Namespace *pdpb.Namespace
+	// CheckClosed, unless it is nil, sees the keys when no client can change them. After an error they stay, and are served
+	// again. It must be nil if the namespace is already being replaced.
+	CheckClosed func(context.Context) error
 	// Records gets the length of the history of the etcd that is replaced.
 	Records func(historyMs uint64) backup.Records
 	// Bytes is the size of the records, for the progress bar.
@@ -38,7 +41,7 @@ func (l *Load) Run(ctx context.Context, kv *client.Client) error {
 	}
 	steps := &replacement{
 		Claim: admin.Claim{Cluster: l.Cluster, Record: l.Namespace}, terminal: l.Terminal, gates: kv,
-		retries: bulk.Options{Patience: l.Patience}, to: access.NamespaceOf(l.Namespace),
+		retries: bulk.Options{Patience: l.Patience}, to: access.NamespaceOf(l.Namespace), checkClosed: l.CheckClosed,
 	}
 	err := steps.run(ctx, func(ctx context.Context, epoch uint64) error {
 		r.source.contents = l.Records(steps.formerHead.HistoryMs)

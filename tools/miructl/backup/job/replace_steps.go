@@ -46,6 +46,8 @@ type replacement struct {
 	to       keyspace.Namespace
 	// floor is the version above which the new keys begin.
 	floor uint64
+	// checkClosed, unless it is nil, may refuse the replacement once no client can write. The namespace then serves again.
+	checkClosed func(context.Context) error
 
 	marked bool // the policy may have this run's mark
 	// knowsMark is set if the latest mark is confirmed. Otherwise one that looks like a successor's may be this run's.
@@ -68,7 +70,7 @@ type gatedPrefix struct {
 func (r *replacement) run(ctx context.Context, load func(ctx context.Context, epoch uint64) error) error {
 	err := r.exchangeKeys(ctx, load)
 	if err == nil {
-		return r.change(ctx, "may still refuse the namespace's clients", func(n *pdpb.Namespace, _ uint64) { n.Restoring = 0 })
+		return r.unmark(ctx)
 	}
 	if r.knowsMark && r.IsSuperseded(ctx) {
 		return admin.ErrSuperseded
@@ -94,6 +96,11 @@ func (r *replacement) exchangeKeys(ctx context.Context, load func(ctx context.Co
 			return err
 		}
 	}
+	if r.checkClosed != nil {
+		if refusal := r.checkClosed(ctx); refusal != nil {
+			return errors.Join(refusal, r.withdraw(ctx, target))
+		}
+	}
 	if target.deleteFrom, err = r.keepFormerHead(ctx, target); err != nil {
 		return err
 	}
@@ -112,8 +119,20 @@ func (r *replacement) exchangeKeys(ctx context.Context, load func(ctx context.Co
 			return err
 		}
 	}
+	return r.open(ctx, target)
+}
+
+func (r *replacement) open(ctx context.Context, target *gatedPrefix) error {
 	target.gate.Kind = kvpb.GateKind_GATE_KIND_OPEN
 	return r.fence(ctx, target)
+}
+
+// withdraw gives the namespace back to its clients. No run may have deleted anything since it last served.
+func (r *replacement) withdraw(ctx context.Context, target *gatedPrefix) error {
+	if err := r.open(ctx, target); err != nil {
+		return err
+	}
+	return r.unmark(ctx)
 }
 
 func prefixOf(layout keyspace.Namespace, kind kvpb.GateKind) *gatedPrefix {
@@ -130,6 +149,12 @@ func (r *replacement) mark(ctx context.Context) error {
 	})
 	r.knowsMark = err == nil
 	r.marked = r.marked || err == nil || ctx.Err() != nil || exit.CodeOf(ctx, err) == exit.CodeUnknown
+	return err
+}
+
+func (r *replacement) unmark(ctx context.Context) error {
+	err := r.change(ctx, "may still refuse the namespace's clients", func(n *pdpb.Namespace, _ uint64) { n.Restoring = 0 })
+	r.marked = err != nil
 	return err
 }
 
