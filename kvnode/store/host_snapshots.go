@@ -60,9 +60,8 @@ func (rh *replicaHost) HasOpenWrites() bool {
 	return !all || rh.replica.raft.QueuedWrites() > 0
 }
 
-func (rh *replicaHost) IsExpiryDue() bool {
-	h, now := rh.replica, rh.replica.raft.Now()
-	return h.nextDue.Load() <= now && h.time.Load() < now
+func (rh *replicaHost) IsExpiryDue(nowMs uint64) bool {
+	return rh.replica.nextDue.Load() <= nowMs && rh.replica.time.Load() < nowMs
 }
 
 func (rh *replicaHost) Submit(p *fsm.Proposal) {

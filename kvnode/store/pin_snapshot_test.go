@@ -261,6 +261,24 @@ func TestASnapshotLacksAKeyThatHasExpiredByTheClock(t *testing.T) {
 	}
 }
 
+func TestASnapshotLacksAKeyThatHasExpiredBeforeItsWriteWasApplied(t *testing.T) {
+	x, s := newTxnRig(t), snapshotOfA
+	x.must(putCall("a0", "kept"))
+	x.submit(putFor("a", "1", 200))
+	x.driver.Work(0)
+	x.nowMs += 200
+	take := x.submit(s.first(snapshotTake))
+	x.driver.Work(0)
+	x.settle()
+	index := take.GetCutStep().GetIndex()
+	if take.GetCutStep().GetConflict() {
+		index = x.passes(s.first(snapshotTake))
+	}
+	if got := pinned(x.must(s.page(index))); got != "a0=kept" {
+		t.Errorf("the snapshot holds %q", got)
+	}
+}
+
 func TestAClosedGateRefusesANewSnapshot(t *testing.T) {
 	x, s := newLocalRig(t), readSnapshot{owner: 1, id: 7, prefix: gatedPrefix}
 	x.must(closeCall(false))

@@ -61,7 +61,9 @@ var errConflict = errors.New("the ranges are not ready for a pin")
 //
 // The state must be of the leader's term. One of an earlier term may lack the locks and the time that clients have seen,
 // and one of a later term may be lost (R12b).
-func takeRanges(keys ranges, term uint64) TakeFunc {
+//
+// No key may be due by beganMs and alive by the shard's time. A write that waited in the log beyond its expiry is such a key (R34).
+func takeRanges(keys ranges, term, beganMs uint64) TakeFunc {
 	return func(e engine.Engine, m *fsm.Machine) (*Pin, error) {
 		state := m.State()
 		isLocked := func(r *kvpb.SnapshotRange) bool {
@@ -71,6 +73,8 @@ func takeRanges(keys ranges, term uint64) TakeFunc {
 		case m.Stopped() != nil:
 			return nil, m.Stopped()
 		case state.Applied.Term != term:
+			return nil, errConflict
+		case state.Time < beganMs && m.NextDue() <= beganMs:
 			return nil, errConflict
 		case slices.ContainsFunc(keys, isLocked):
 			return nil, errConflict

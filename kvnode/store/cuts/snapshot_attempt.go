@@ -29,8 +29,10 @@ type ReadSnapshotHost interface {
 	AwaitEntry(done func(*kvpb.ErrorDetail))
 	// HasOpenWrites reports whether a write is queued or in the log, and not applied.
 	HasOpenWrites() bool
-	// IsExpiryDue reports whether a key may have expired by the leader's clock, but not by the shard's time.
-	IsExpiryDue() bool
+	// Now returns the leader's time.
+	Now() uint64
+	// IsExpiryDue reports whether a key may have expired by that time, but not by the shard's.
+	IsExpiryDue(nowMs uint64) bool
 	// Submit proposes a write again that [Replica.Parks] has kept.
 	Submit(*fsm.Proposal)
 	// OnApplier runs take between two batches, and passes its result to done.
@@ -178,6 +180,7 @@ func (a *readSnapshotAttempt) check() *kvpb.ErrorDetail {
 
 func (a *readSnapshotAttempt) run() {
 	host := a.replica.readSnapshotHost
+	now := host.Now()
 	switch {
 	case a.step == stepDrain:
 		a.drain()
@@ -186,12 +189,12 @@ func (a *readSnapshotAttempt) run() {
 		a.awaitOpenWrites(func() { a.awaitLocks(a.mark) })
 	case a.step == stepConfirm:
 		host.AwaitRead(a.then(a.confirm))
-	case host.IsExpiryDue(): // a scan would not show such a key either (R34)
-		host.AwaitEntry(a.then(func() { a.awaitLocks(a.takePin) }))
+	case host.IsExpiryDue(now): // a scan would not show such a key either (R34)
+		host.AwaitEntry(a.then(func() { a.awaitLocks(func() { a.takePin(0) }) }))
 	case a.step == stepTake:
-		host.AwaitRead(a.then(func() { a.awaitLocks(a.takePin) }))
+		host.AwaitRead(a.then(func() { a.awaitLocks(func() { a.takePin(now) }) }))
 	default:
-		a.takePin()
+		a.takePin(now)
 	}
 }
 
@@ -267,8 +270,9 @@ func (r *Replica) NoteWritten(keys iter.Seq2[[]byte, uint64]) {
 	}
 }
 
-func (a *readSnapshotAttempt) takePin() {
-	a.replica.readSnapshotHost.OnApplier(takeRanges(a.ranges, a.term), a.completePin)
+// takePin gets the leader's time at the start of the step, or 0 if an entry has advanced the shard's time since.
+func (a *readSnapshotAttempt) takePin(beganMs uint64) {
+	a.replica.readSnapshotHost.OnApplier(takeRanges(a.ranges, a.term, beganMs), a.completePin)
 }
 
 func (a *readSnapshotAttempt) completePin(p *Pin, err error) {
