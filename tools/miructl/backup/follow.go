@@ -168,7 +168,7 @@ func (p *backupProcess) step(ctx context.Context) error {
 	}
 	p.began = time.Now()
 	attached := p.readAttachments(ctx)
-	cut, err := MatchingCut(ctx, p.from, p.makeCut, attached, func() { p.readAttachments(ctx) })
+	cut, err := MatchingCut(ctx, p.from, p.makeCut, attached, nil, func() { p.readAttachments(ctx) })
 	if err != nil {
 		return err
 	}
@@ -219,6 +219,9 @@ func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, 
 			return err
 		}
 	}
+	if p.head == nil && attached.areOutdated(ctx, p.options.Namespaces) {
+		return errLayoutsOutdated
+	}
 	why := "--exclude-namespace has changed"
 	if p.head == nil || slices.Equal(p.head.Excluded, p.options.Excluded) {
 		err := p.writeDelta(ctx, cut, attached, "")
@@ -240,6 +243,10 @@ func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, 
 func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) error {
 	if err := p.options.ConfirmCluster(ctx); err != nil {
 		return err
+	}
+	// A return to volume snapshots always ends the chain, so other deltas need not ask the placement driver twice.
+	if attached.areOutdated(ctx, p.options.Namespaces) {
+		return errLayoutsOutdated
 	}
 	if lineage.SaysLoss(brokenBy) {
 		if err := p.jumpRolledBack(ctx, cut, attached); err != nil {

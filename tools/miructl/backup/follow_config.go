@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // Defaults and limits of a backup process.
@@ -80,6 +82,8 @@ type FollowOptions struct {
 	// Attach, if set, reads the settings and users before each incremental backup. Anything missing from its result
 	// counts as unchanged.
 	Attach func(context.Context) Attachments
+	// Namespaces, if set, returns the cluster's namespaces, or nil if no placement driver answers.
+	Namespaces func(context.Context) []*pdpb.Namespace
 	// AccessRevision, if set, says how current the users and namespaces from FollowOptions.Attach are. They must
 	// include all changes up to the returned revision of the access policy. Each incremental backup records this
 	// revision.

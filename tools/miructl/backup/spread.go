@@ -26,12 +26,17 @@ const (
 // ErrLayoutUnknown says that a cut may need another layout of a namespace than the backup has recorded.
 var ErrLayoutUnknown = errors.New("a namespace changes its layout, and no placement driver has told the result: see miructl cluster health")
 
-// MatchingCut returns a cut at which each namespace served in the layout that the attachments record (G11). Before each
-// further try it calls "reread", which must update them.
-func MatchingCut(ctx context.Context, from Cutter, create func(context.Context) (client.Cut, error), attached Attachments, reread func()) (client.Cut, error) {
+var errLayoutsOutdated = errors.New("a namespace has changed its layout since it was read")
+
+// MatchingCut returns a cut at which each namespace served in the layout that the attachments record (G11). After each
+// cut it asks "present", unless that is nil, for the cluster's namespaces. Before each further try it calls "reread",
+// which must update the attachments.
+func MatchingCut(ctx context.Context, from Cutter, create func(context.Context) (client.Cut, error), attached Attachments,
+	present func(context.Context) []*pdpb.Namespace, reread func(),
+) (client.Cut, error) {
 	for began := time.Now(); ; {
 		cut, err := create(ctx)
-		if err != nil || !attached.contradict(cut.Gates) {
+		if err != nil || (!attached.contradict(cut.Gates) && !attached.areOutdated(ctx, present)) {
 			return cut, err
 		}
 		releaseCut(ctx, from, cut.Token)
@@ -54,6 +59,22 @@ func (a Attachments) contradict(gates []*kvpb.Gate) bool {
 			return g.NamespaceId == n.Id && (unknownCopy || bytes.Equal(g.Prefix, access.NamespaceOf(n).Prefix()))
 		}
 		return !n.Removing && n.Restoring == 0 && slices.ContainsFunc(gates, covers)
+	})
+}
+
+// areOutdated reports whether a namespace has another layout by now. No gate shows that after a return to volume snapshots.
+func (a Attachments) areOutdated(ctx context.Context, present func(context.Context) []*pdpb.Namespace) bool {
+	saved := a.namespaces()
+	if len(saved) == 0 || present == nil {
+		return false
+	}
+	isSpread := map[string]bool{}
+	for _, n := range present(ctx) {
+		isSpread[n.Name] = n.Spread
+	}
+	return slices.ContainsFunc(saved, func(n *pdpb.Namespace) bool {
+		spread, exists := isSpread[n.Name]
+		return exists && spread != n.Spread
 	})
 }
 

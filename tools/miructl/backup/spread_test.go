@@ -41,15 +41,39 @@ func TestABackupNeverRecordsALayoutThatItsCutContradicts(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		for gate, current := range map[*kvpb.Gate]string{closedShop: `,"spread":true`, loadingShop: `,"spreading":{}`} {
 			from, attached := &gatedCutter{gate: gate}, Attachments{NamespacesAttachment: shop("")}
-			if _, err := MatchingCut(t.Context(), from, from.CreateCut, attached, func() {}); !errors.Is(err, ErrLayoutUnknown) {
+			if _, err := MatchingCut(t.Context(), from, from.CreateCut, attached, nil, func() {}); !errors.Is(err, ErrLayoutUnknown) {
 				t.Errorf("%v, and the policy stays old: %v", gate, err)
 			}
-			_, err := MatchingCut(t.Context(), from, from.CreateCut, attached, func() { attached[NamespacesAttachment] = shop(current) })
+			_, err := MatchingCut(t.Context(), from, from.CreateCut, attached, nil, func() { attached[NamespacesAttachment] = shop(current) })
 			if err != nil || from.held != 1 {
 				t.Errorf("%v, and the policy is read again: %v, with %d cuts", gate, err, from.held)
 			}
 		}
 	})
+}
+
+func TestABackupReadsTheLayoutsAgainAfterAReturnToVolumeSnapshots(t *testing.T) {
+	shop := func(spread bool) Attachments {
+		return Attachments{NamespacesAttachment: fmt.Appendf(nil, `{"namespaces":[{"name":"shop","id":"1","spread":%v}]}`, spread)}
+	}
+	present := func(context.Context) []*pdpb.Namespace { return shop(false).namespaces() }
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		from, attached := &gatedCutter{gate: &kvpb.Gate{}}, shop(true)
+		_, err := MatchingCut(t.Context(), from, from.CreateCut, attached, present, func() { maps.Copy(attached, shop(false)) })
+		if err != nil || from.held != 1 || attached.namespaces()[0].Spread {
+			t.Errorf("a single backup has %d cuts and %s: %v", from.held, attached, err)
+		}
+	})
+
+	x := newIdlePair(t)
+	x.source.options.Attach = func(context.Context) Attachments { return shop(true) }
+	x.step(x.source)
+	x.source.options.Namespaces, x.source.options.Excluded = present, []string{"other"} // The second one ends the chain.
+	if err := x.source.step(t.Context()); !errors.Is(err, errLayoutsOutdated) {
+		t.Errorf("a new chain has begun with %v", err)
+	}
+	x.source.options.Attach = func(context.Context) Attachments { return shop(false) }
+	x.step(x.source)
 }
 
 func TestACutHidesExactlyOneLayoutDuringASwitch(t *testing.T) {

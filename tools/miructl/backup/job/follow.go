@@ -75,6 +75,7 @@ func (r *Follow) run(ctx context.Context) error {
 	}
 	o := r.Options
 	o.Attach, o.Report, o.Idle = r.attachments, r.report, r.reportIdle
+	o.Namespaces = presentNamespaces(r.Cluster)
 	o.AccessRevision = func() uint64 { return r.revision }
 	o.ConfirmCluster = func(ctx context.Context) error {
 		// Check that the routers still belong to the same cluster. FindRouters fails if they do not.

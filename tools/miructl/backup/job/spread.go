@@ -19,9 +19,22 @@ type matchingCutter struct {
 }
 
 func (m matchingCutter) CreateCut(ctx context.Context) (client.Cut, error) {
-	return backup.MatchingCut(ctx, m.Client, m.Client.CreateCut, m.attached, func() {
+	return backup.MatchingCut(ctx, m.Client, m.Client.CreateCut, m.attached, presentNamespaces(m.job.Cluster), func() {
 		maps.Copy(m.attached, readAttachments(ctx, m.job.Cluster, m.job.Users, func(string, error) {}))
 	})
+}
+
+// presentNamespaces returns a function that lists none if no placement driver answers, because backups go on without one.
+func presentNamespaces(c *admin.Cluster) func(context.Context) []*pdpb.Namespace {
+	return func(ctx context.Context) (all []*pdpb.Namespace) {
+		ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
+		defer cancel()
+		listed, _ := c.ListNamespaces(ctx)
+		for _, status := range listed.GetNamespaces() {
+			all = append(all, status.Namespace)
+		}
+		return all
+	}
 }
 
 // policyRevision returns zero if no placement driver tells it.
