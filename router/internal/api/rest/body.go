@@ -119,6 +119,24 @@ func (b *bodyReader) release() { b.handler.budget.Release(budget.Cost(cap(b.buf)
 // sending. maxLingerBytes is the most that it discards. This is several times the size of the largest valid body.
 const maxLingerBytes = 64 << 20
 
+// invitedBody is the body of a request with "Expect: 100-continue". Its first read asks the client to send it.
+type invitedBody struct {
+	io.ReadCloser
+
+	isInvited bool
+}
+
+func (b *invitedBody) Read(p []byte) (int, error) {
+	b.isInvited = true
+	return b.ReadCloser.Read(p)
+}
+
+func noteInvitation(r *http.Request) {
+	if r.ProtoMajor == 1 && r.ProtoMinor > 0 && r.Body != http.NoBody && r.Header.Get("Expect") != "" {
+		r.Body = &invitedBody{ReadCloser: r.Body}
+	}
+}
+
 // linger runs after the response is written. It reads and discards the rest of the request's body (RFC 9112, 9.6).
 // Many clients read the response only after they have sent everything. If the server closed the connection first,
 // they would see a broken pipe instead of the response.
@@ -126,14 +144,20 @@ func (h *handler) linger(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor != 1 || r.Body == http.NoBody {
 		return
 	}
-	// Use a zero-length read to test whether any of the body is still unread. Skip that test for a chunked body,
-	// where even such a read can block.
-	if r.ContentLength > 0 {
+	var rest io.Reader = r.Body
+	control := http.NewResponseController(w)
+	switch b, expects := r.Body.(*invitedBody); {
+	case expects && !b.isInvited && connOf(r) != nil:
+		// Some clients send the body uninvited. net/http no longer offers it, and closes the connection after the response.
+		rest = connOf(r)
+	case r.ContentLength > 0:
+		// A read of zero bytes tells whether any are left. That of a chunked body could block.
 		if _, err := r.Body.Read(nil); err != nil {
 			return // the usual case: the body was read to its end
 		}
+	default:
+		_ = control.EnableFullDuplex() // Otherwise the flush closes the body.
 	}
-	control := http.NewResponseController(w)
 	switch {
 	case w.Header().Get("Content-Length") != "":
 		// The response is complete, so flush it. A client that reads the response during its upload can then stop
@@ -151,7 +175,7 @@ func (h *handler) linger(w http.ResponseWriter, r *http.Request) {
 		if control.SetReadDeadline(time.Now().Add(min(h.config.BodyTimeout, time.Until(end)))) != nil {
 			return
 		}
-		if _, err := io.CopyN(io.Discard, r.Body, partBytes); err != nil {
+		if _, err := io.CopyN(io.Discard, rest, partBytes); err != nil {
 			return
 		}
 	}

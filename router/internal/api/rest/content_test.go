@@ -105,19 +105,23 @@ func TestEveryResponseStatesItsCacheability(t *testing.T) {
 	}
 }
 
-// statusOf reads a whole response.
+// statusOf reads a whole response, and any "100 Continue" before it.
 func statusOf(t *testing.T, c net.Conn) int {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(time.Minute))
-	answer, err := http.ReadResponse(bufio.NewReader(c), nil)
-	if err != nil {
-		t.Fatal(err)
+	for from := bufio.NewReader(c); ; {
+		answer, err := http.ReadResponse(from, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = io.ReadAll(answer.Body)
+		if answer.Body.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if answer.StatusCode != http.StatusContinue {
+			return answer.StatusCode
+		}
 	}
-	defer answer.Body.Close()
-	if _, err := io.ReadAll(answer.Body); err != nil {
-		t.Fatal(err)
-	}
-	return answer.StatusCode
 }
 
 // Python's http.client, among others, reads only after it has sent the whole body.
@@ -137,7 +141,8 @@ func TestAClientThatSendsBeforeItReadsGetsTheRefusal(t *testing.T) {
 	} {
 		for start, end := range map[string]string{
 			sized: "", "Connection: close\r\n" + sized: "", "Expect: 100-continue\r\n" + sized: "",
-			fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n", len(body)): "\r\n0\r\n\r\n",
+			fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n", len(body)):                         "\r\n0\r\n\r\n",
+			fmt.Sprintf("Expect: 100-continue\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n", len(body)): "\r\n0\r\n\r\n",
 		} {
 			c := dial(t, h, head+"\r\nHost: x\r\n"+start)
 			if _, err := (&net.Buffers{body, []byte(end)}).WriteTo(c); err != nil {
@@ -147,6 +152,20 @@ func TestAClientThatSendsBeforeItReadsGetsTheRefusal(t *testing.T) {
 				t.Errorf("%q, %q: %d, want %d", head, start, got, want)
 			}
 			c.Close()
+		}
+	}
+}
+
+func TestAConnectionServesOnAfterAnInvitedBody(t *testing.T) {
+	h := open(t, Config{})
+	const head = "PUT /v1/kv/k HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\n"
+	c := dial(t, h, "")
+	for _, request := range []string{"Content-Length: 1\r\n\r\nv", "Transfer-Encoding: chunked\r\n\r\n1\r\nv\r\n0\r\n\r\n", "Content-Length: 1\r\n\r\nv"} {
+		if _, err := io.WriteString(c, head+request); err != nil {
+			t.Fatal(err)
+		}
+		if got := statusOf(t, c); got/100 != 2 {
+			t.Fatalf("%q: %d", request, got)
 		}
 	}
 }

@@ -84,6 +84,7 @@ func (h *handler) routes() []route {
 
 // ServeHTTP dispatches a request or rejects it with a JSON error.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	noteInvitation(r)
 	defer h.linger(w, r)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	forbidCaching(w)

@@ -41,7 +41,7 @@ func Listen(c Config) (*Server, error) {
 			WriteTimeout:   c.ReadTimeout + c.WriteTimeout,
 			IdleTimeout:    c.IdleTimeout,
 			MaxHeaderBytes: c.MaxHeaderBytes,
-			ConnContext:    withSlot,
+			ConnContext:    withConn,
 			ConnState:      h.meter.connection,
 			// The errors that net/http logs are mostly caused by clients, so they get only the debug level.
 			ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
@@ -75,15 +75,22 @@ func (s *Server) Drain(ctx context.Context) {
 // Close releases the port if Serve was never called.
 func (s *Server) Close() { _ = s.listener.Close() }
 
-// remoteKey is the context key for the remote address of a request's connection. Handlers pass that address to
-// functions such as Port.RefuseSurplus, which says whether the connection is over the connection limit.
-type remoteKey struct{}
+type connKey struct{}
 
-func withSlot(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, remoteKey{}, c.RemoteAddr())
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, c)
 }
 
+// connOf returns nil for a request that has not come through a [Server].
+func connOf(r *http.Request) net.Conn {
+	conn, _ := r.Context().Value(connKey{}).(net.Conn)
+	return conn
+}
+
+// remoteOf returns the address by which functions such as Port.RefuseSurplus know a request's connection.
 func remoteOf(r *http.Request) net.Addr {
-	remote, _ := r.Context().Value(remoteKey{}).(net.Addr)
-	return remote
+	if conn := connOf(r); conn != nil {
+		return conn.RemoteAddr()
+	}
+	return nil
 }
