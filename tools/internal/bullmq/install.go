@@ -22,10 +22,10 @@ import (
 //go:embed program/*.ts program/*.json
 var sources embed.FS
 
-// Programs is the path of a directory that holds this package's TypeScript programs, compiled to JavaScript.
+// Programs is the path of a directory that holds this package's TypeScript programs, which Node.js runs as they are.
 type Programs string
 
-// Install compiles this package's TypeScript programs in dir, which must be empty. It first fetches their
+// Install copies this package's TypeScript programs into dir, which must be empty. It also fetches their
 // dependencies with npm, in the versions of the lock file.
 func Install(ctx context.Context, dir string) (Programs, error) {
 	program, err := fs.Sub(sources, "program")
@@ -35,27 +35,23 @@ func Install(ctx context.Context, dir string) (Programs, error) {
 	if err := os.CopyFS(dir, program); err != nil {
 		return "", err
 	}
-	for _, args := range [][]string{
-		{"npm", "ci", "--omit=dev", "--omit=optional", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=0"},
-		{"node", "node_modules/typescript/bin/tsc", "--noCheck", "--noResolve"}, // skip the type check, which `make lint` does
-	} {
-		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		cmd.Dir = dir
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return "", fmt.Errorf("install BullMQ: %s %s: %w\n%s", args[0], args[1], err, out)
-		}
+	cmd := exec.CommandContext(ctx, "npm", "ci", "--omit=dev", "--omit=optional",
+		"--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=0")
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("install BullMQ: npm ci: %w\n%s", err, out)
 	}
-	return Programs(filepath.Join(dir, "dist")), nil
+	return Programs(dir), nil
 }
 
-// Features returns the path of the compiled features.ts.
-func (p Programs) Features() string { return filepath.Join(string(p), "features.js") }
+// Features returns the path of features.ts.
+func (p Programs) Features() string { return filepath.Join(string(p), "features.ts") }
 
-// Backlog returns the path of the compiled backlog.ts.
-func (p Programs) Backlog() string { return filepath.Join(string(p), "backlog.js") }
+// Backlog returns the path of backlog.ts.
+func (p Programs) Backlog() string { return filepath.Join(string(p), "backlog.ts") }
 
-// Burst returns the path of the compiled burst.ts.
-func (p Programs) Burst() string { return filepath.Join(string(p), "burst.js") }
+// Burst returns the path of burst.ts.
+func (p Programs) Burst() string { return filepath.Join(string(p), "burst.ts") }
 
-// Sentinel returns the path of the compiled sentinel.ts.
-func (p Programs) Sentinel() string { return filepath.Join(string(p), "sentinel.js") }
+// Sentinel returns the path of sentinel.ts.
+func (p Programs) Sentinel() string { return filepath.Join(string(p), "sentinel.ts") }

@@ -69,9 +69,9 @@ func NewLedger(queue string) *Ledger { return &Ledger{Queue: queue, runs: map[in
 
 // Run runs a load to its end. It returns the time from the first connection to the last job.
 func (p Programs) Run(ctx context.Context, load Load, ledger *Ledger) (took time.Duration, _ error) {
-	program := "load.js"
+	program := "load.ts"
 	if load.Mixed {
-		program = "mixed.js"
+		program = "mixed.ts"
 	}
 	args := []string{filepath.Join(string(p), program), string(load.Mode), ledger.Queue, strconv.Itoa(load.Jobs)}
 	for _, addr := range load.Addrs {

@@ -38,7 +38,7 @@ func TestEndToEndRedisLibrariesRunUnchanged(t *testing.T) {
 	}
 	t.Run("node", func(t *testing.T) {
 		if _, err := exec.LookPath("npm"); err != nil {
-			t.Skip("npm is not installed: scripts/e2e-tools installs it")
+			t.Skip("npm is missing: install Node.js 26")
 		}
 		main := filepath.Join(dir, "node", "main.js")
 		installLibraries(t, filepath.Dir(main), "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=0")

@@ -84,7 +84,7 @@ func TestSDKPackagesInstallFromGit(t *testing.T) {
 // buildExamples compiles a copy of docs/examples beside the SDKs, which it installs from their built files.
 func buildExamples(t *testing.T) string {
 	if _, err := exec.LookPath("npm"); err != nil {
-		t.Skip("npm is not installed: scripts/e2e-tools installs it")
+		t.Skip("npm is missing: install Node.js 26")
 	}
 	dir := t.TempDir()
 	installLibraries(t, "../../..", "scripts/sdk", "install", dir)

@@ -34,7 +34,7 @@ func TestEndToEndJobQueues(t *testing.T) {
 	install := sync.OnceValues(func() (bullmq.Programs, error) { return bullmq.Install(t.Context(), dir) })
 	installBullMQ := func(t *testing.T) bullmq.Programs {
 		if _, err := exec.LookPath("npm"); err != nil {
-			t.Skip("npm is not installed: scripts/e2e-tools installs it")
+			t.Skip("npm is missing: install Node.js 26")
 		}
 		programs, err := install()
 		checkInstalled(t, err)

@@ -23,7 +23,7 @@ func TestEndToEndClusterClientsKeepTheirOrderThroughFailovers(t *testing.T) {
 	}
 	var all []*application
 	for name, command := range map[string][]string{
-		"ioredis":  {"node", filepath.Join(dir, "dist", "cluster.js")},
+		"ioredis":  {"node", filepath.Join(dir, "cluster.ts")},
 		"go-redis": {program},
 		"redis-py": {"/usr/bin/python3", filepath.Join(dir, "cluster.py")},
 	} {

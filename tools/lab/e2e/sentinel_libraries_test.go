@@ -80,7 +80,6 @@ func buildFailoverClients(t *testing.T, goPackage string) (dir, program string) 
 	}
 	program = filepath.Join(dir, "program")
 	installLibraries(t, dir, tool(t, "npm"), "ci", "--omit=dev", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=0")
-	installLibraries(t, dir, "node", "node_modules/typescript/bin/tsc", "--noCheck", "--noResolve") // make lint checks the types
 	installLibraries(t, "testdata/libraries/go", "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, goPackage)
 	return dir, program
 }
@@ -88,7 +87,7 @@ func buildFailoverClients(t *testing.T, goPackage string) (dir, program string) 
 // buildSentinelClients returns the command of each library's program.
 func buildSentinelClients(t *testing.T) map[string][]string {
 	dir, program := buildFailoverClients(t, "./sentinel")
-	node := filepath.Join(dir, "dist", "main.js")
+	node := filepath.Join(dir, "main.ts")
 	return map[string][]string{
 		"node-redis": {"node", node, "node-redis"},
 		"ioredis":    {"node", node, "ioredis"},

@@ -108,7 +108,7 @@ export async function* pieces(
   snapshot?: Uint8Array,
 ): AsyncGenerator<Collection, void> {
   const request = create(pb.DumpRequestSchema, { key, cutToken: snapshot });
-  for (let firstVersion = 0n; ; ) {
+  for (let firstVersion = 0n; ;) {
     const encoded = toBinary(pb.DumpRequestSchema, request);
     const response = await calls.unary(cluster, "dump", "Dump", encoded, cluster.deadline(), signal);
     const { piece, version, expiryMs } = fromBinary(pb.DumpResponseSchema, response);

@@ -266,7 +266,7 @@ export class Run implements OpenTransaction {
     this.#scans.add(alarm);
     try {
       let rest = bounds;
-      for (let done = false; !done; ) {
+      for (let done = false; !done;) {
         const page = await this.#read(() => alarm.bound(this.deadline(), stored.next()));
         done = !!page.done;
         for (const step of page.done ? own.reverse() : merge(page.value, own, reverse)) {

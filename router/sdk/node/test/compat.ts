@@ -5,7 +5,7 @@
 // The compiler's own assignability is not enough. It accepts a removed option and a narrowed parameter of
 // a method, and it refuses any two classes with private fields.
 
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 
 /** Whether programs pass a value to the package, or get it from there. */
 type Flow = "in" | "out";

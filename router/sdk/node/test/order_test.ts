@@ -134,7 +134,7 @@ class Store {
   async *stream(_: unknown, _method: string, request: Uint8Array): AsyncGenerator<Uint8Array> {
     const r = fromBinary(pb.ScanRequestSchema, request);
     const rest = select(allKeys, text(r.prefix), text(r.start), text(r.end), r.reverse);
-    for (let left = Number(r.limit) || allKeys.length; rest.length > 0 && left > 0; ) {
+    for (let left = Number(r.limit) || allKeys.length; rest.length > 0 && left > 0;) {
       await this.delay();
       const keys = rest.splice(0, 1 + this.chance.below(4)).filter((key) => this.state.has(key));
       const records = keys

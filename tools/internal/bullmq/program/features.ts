@@ -43,7 +43,7 @@ async function results(): Promise<void> {
   assert.equal((await queue.getJob("order-7"))?.returnvalue.value, 42);
   assert.deepEqual((await queue.getJobLogs("order-7")).logs, ["doubling"]);
 
-  for (const worked = new Set<number>(); worked.size < 2; ) {
+  for (const worked = new Set<number>(); worked.size < 2;) {
     const jobs = await queue.addBulk(Array.from({ length: 8 }, (_, n) => ({ name: "double", data: n })));
     for (const job of jobs) {
       const result = await job.waitUntilFinished(events);

@@ -36,6 +36,6 @@ buildSync({
   packages: "external",
   platform: "node",
   format: "esm",
-  target: "node18",
+  target: "node26",
   sourcemap: true,
 });

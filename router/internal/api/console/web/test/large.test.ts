@@ -136,7 +136,7 @@ async function medianCPU(page: Page, step: () => Promise<unknown>): Promise<numb
     return 1000 * (metrics.find((metric) => metric.name === "TaskDuration")?.value ?? Number.NaN);
   };
   const times: number[] = [];
-  for (let before = await busyAfterStep(); times.length < 5; ) {
+  for (let before = await busyAfterStep(); times.length < 5;) {
     const after = await busyAfterStep();
     times.push(Math.round(after - before));
     before = after;
