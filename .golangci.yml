@@ -84,7 +84,7 @@ linters:
           list-mode: lax
           deny:
             - pkg: gopkg.in/yaml.v3
-              desc: not kept; use go.yaml.in/yaml/v3
+              desc: not kept; use go.yaml.in/yaml/v4
             - pkg: github.com/golang/protobuf
               desc: not kept; use google.golang.org/protobuf
             - pkg: github.com/pkg/errors
@@ -102,6 +102,9 @@ linters:
         text: write to the writer
       - path: ^docs/examples/ # small programs print and log in the usual way
         linters: [forbidigo]
+      - path: ^tools/miructl/ # released versions of miructl make X25519 keys, and their bundles accept no others
+        linters: [staticcheck]
+        text: X25519.* not post-quantum
 
 formatters:
   enable:

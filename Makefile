@@ -30,7 +30,7 @@ NEWEST_IF_AVAILABLE := $(if $(shell command -v micromamba),$(NEWEST_ROCKSDB))
 # The RocksDB that `make dist` ships. The newest has bug fixes that 7.8 lacks (kvnode/rocks/README.md).
 DIST_ROCKSDB = $(or $(ROCKSDB),$(NEWEST_IF_AVAILABLE))
 # The oldest Go that a release may have: earlier ones have known vulnerabilities.
-RELEASE_GO := 1.26.10
+RELEASE_GO := 1.27.5
 # Goes before every command that compiles CGO_PACKAGES.
 WITH_ROCKSDB := scripts/with-rocksdb
 BUILD = $(WITH_ROCKSDB) $(GO) build -o bin/
@@ -85,8 +85,7 @@ SLOW_TESTS ?= 1
 SEEDS    ?= 200
 # Seeds within which a planted bug must be found.
 MUTANT_SEEDS ?= 600
-# Inputs for each fuzz target. A duration works too, but then Go 1.26 sometimes
-# fails a target at its end: https://go.dev/issue/75804.
+# Inputs for each fuzz target, or a duration.
 FUZZTIME ?= 100000x
 ROUNDS   ?= 200
 STORAGE_ROUNDS ?= 20
@@ -359,23 +358,23 @@ queue-faults: build ## Run JOBS (20000) jobs of BullMQ while stores are killed a
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_JOBS=$(JOBS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/lab/e2e
 
 queue-backlog: build ## Clean and drain 100,000 jobs of BullMQ in a namespace of one shard; a drain of 140,000 must be refused.
-	@command -v npm >/dev/null || scripts/system-packages npm
+	@scripts/require-node
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BACKLOG=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/lab/e2e
 
 queue-bursts: JOBS ?= 30000
 queue-bursts: build ## Run jobs of 1 MB and JOBS (30000) delayed ones with five queue libraries while a leader is killed; installs them.
 	scripts/system-packages --no-start php-cli php-laravel-framework php-nrk-predis ruby-sidekiq python3-celery python3-rq
-	@command -v npm >/dev/null || scripts/system-packages npm
+	@scripts/require-node
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BURSTS=$(JOBS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run LargeJobsAndABurst ./tools/lab/e2e
 
 applications: build ## Run rspamd, Laravel, Sidekiq, Celery and BullMQ on one cluster while routers and stores are killed; installs them.
 	scripts/system-packages --no-start rspamd php-cli php-laravel-framework php-nrk-predis ruby-sidekiq python3-celery python3-redis
-	@command -v npm >/dev/null || scripts/system-packages npm
+	@scripts/require-node
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_APPLICATIONS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run ApplicationsShare ./tools/lab/e2e
 
 spread-applications: build ## Run BullMQ, a cache with tags, Sidekiq and Laravel before, during and after a spreading while leaders are killed; installs them.
 	scripts/system-packages --no-start php-cli php-laravel-framework php-nrk-predis ruby-sidekiq
-	@command -v npm >/dev/null || scripts/system-packages npm
+	@scripts/require-node
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_APPLICATIONS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run ApplicationsOutlastASpreading ./tools/lab/e2e
 
 ssh-test: SSH_STORES ?= 3,6,9,12

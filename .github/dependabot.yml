@@ -12,6 +12,7 @@ updates:
         exclude-patterns: ["go.etcd.io/*", github.com/yuin/gopher-lua]
     ignore:
       - dependency-name: github.com/linxGnu/grocksdb # it matches the oldest supported RocksDB
+      - dependency-name: github.com/spf13/pflag # see CONTRIBUTING.md
 
   - package-ecosystem: gomod
     directories: ["/tools/deps/*", /tools/lab/chart]
@@ -27,8 +28,6 @@ updates:
     commit-message: {prefix: deps}
     groups:
       npm: {patterns: ["*"]}
-    ignore:
-      - dependency-name: playwright-core # later ones need a newer Node.js than Debian 12 has
 
   - package-ecosystem: github-actions
     directory: /

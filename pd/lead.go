@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/meta"

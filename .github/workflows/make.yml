@@ -32,7 +32,7 @@ jobs:
     runs-on: ${{ inputs.runner }}
     timeout-minutes: ${{ inputs.minutes }}
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # Tests create namespaces, mount FUSE, leave killed processes to init, and keep Raft logs in /dev/shm.
       options: --privileged --init --shm-size 8g
       volumes: [/tmp]
@@ -46,6 +46,10 @@ jobs:
         with:
           fetch-depth: 0 # the checks of compatibility build the older releases
           persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+          package-manager-cache: false
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-version: 2.9.0-0

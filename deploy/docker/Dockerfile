@@ -4,7 +4,7 @@
 #     docker build -t miruvor -f deploy/docker/Dockerfile .
 
 # A release replaces this stage with the tarball that it has tested (scripts/image).
-FROM docker.io/library/golang:1.26-bookworm AS build
+FROM docker.io/library/golang:1.27-bookworm AS build
 COPY --from=docker.io/mambaorg/micromamba:2 /bin/micromamba /usr/local/bin/
 WORKDIR /src
 COPY go.mod go.sum ./

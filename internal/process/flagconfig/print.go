@@ -9,11 +9,12 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 var (
 	secretName  = regexp.MustCompile(`(password|token|secret)$`)
+	yamlNull    = regexp.MustCompile(`^(|~|null|Null|NULL)$`)
 	urlUserinfo = regexp.MustCompile(`://[^/]*@`)
 )
 
@@ -42,7 +43,7 @@ func (l *Loader) Print(w io.Writer) error {
 func (l *Loader) node(f *pflag.Flag) *yaml.Node {
 	scalar := func(value string) *yaml.Node {
 		n := &yaml.Node{Kind: yaml.ScalarNode, Value: redact(f, value)}
-		if n.ShortTag() == "!!null" || strings.Contains(value, "\n") {
+		if yamlNull.MatchString(n.Value) || strings.Contains(value, "\n") {
 			n.Style = yaml.DoubleQuotedStyle
 		}
 		return n

@@ -16,7 +16,7 @@ const lingerTime = 100 * time.Millisecond
 // wait. It does not advance while one of them spins, or waits for a socket, a mutex or C code. A test of a memory limit
 // needs real time too, because the garbage collector runs outside the test.
 //
-// Under the race detector, the process is limited to one core during the test. Otherwise the detector of Go 1.26 can
+// Under the race detector, the process is limited to one core during the test. Otherwise the detector can
 // crash when two cores run the test's timers at once (https://go.dev/issue/78156). The detector still finds races on
 // one core, because it looks for missing synchronization, not for simultaneous accesses.
 func InVirtualTime(t *testing.T, test func(*testing.T)) {

@@ -85,7 +85,7 @@ func (e *Engine) Copy() *Engine {
 	d.next, d.sequence = e.disk.next, e.disk.sequence
 	d.journal.add(e.disk.journal.records, d.sequence)
 	for serial, sp := range e.disk.spaces {
-		d.spaces[serial] = &space{serial: serial, keys: *sp.keys.Copy()}
+		d.spaces[serial] = &space{serial: serial, keys: *sp.keys.Clone()}
 	}
 	return &Engine{disk: d}
 }

@@ -1,7 +1,7 @@
 package mem
 
 import (
-	"github.com/tidwall/btree"
+	"github.com/tidwall/btree/v2"
 
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -24,11 +24,11 @@ func (e *Engine) FixedView(s engine.Space) (engine.FixedView, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fixedView{newView(e, sp), sp.keys.Copy()}, nil
+	return fixedView{newView(e, sp), sp.keys.Clone()}, nil
 }
 
 func (s fixedView) Get(key []byte) ([]byte, bool, error) {
-	value, ok := s.keys.Get(string(key))
+	value, ok := s.keys.Lookup(string(key))
 	if err := s.usable(); err != nil || !ok {
 		return nil, false, err
 	}

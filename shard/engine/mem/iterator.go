@@ -1,7 +1,7 @@
 package mem
 
 import (
-	"github.com/tidwall/btree"
+	"github.com/tidwall/btree/v2"
 
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -10,13 +10,14 @@ import (
 // iterator walks an immutable copy of a space's tree.
 type iterator struct {
 	view  *view
-	walk  btree.MapIter[string, string]
+	keys  *btree.Map[string, string]
 	lower bound
 	upper bound
 
 	progress   engine.Progress
 	valid      bool
 	closed     bool
+	at         string
 	key, value []byte // the buffers that Key and Value return; valid until the next move
 }
 
@@ -29,21 +30,21 @@ type bound struct {
 func newBound(key []byte) bound { return bound{key: string(key), set: key != nil} }
 
 func newIterator(v *view, keys *btree.Map[string, string], lower, upper []byte) *iterator {
-	return &iterator{view: v, walk: keys.Iter(), lower: newBound(lower), upper: newBound(upper)}
+	return &iterator{view: v, keys: keys, lower: newBound(lower), upper: newBound(upper)}
 }
 
 func (it *iterator) First() bool {
 	if it.lower.set {
-		return it.land(it.walk.Seek(it.lower.key))
+		return it.land(it.keys.Seek(it.lower.key))
 	}
-	return it.land(it.walk.First())
+	return it.land(it.keys.Front())
 }
 
 func (it *iterator) Last() bool {
 	if it.upper.set {
-		return it.land(it.before(it.upper.key))
+		return it.land(it.keys.SeekPrev(it.upper.key))
 	}
-	return it.land(it.walk.Last())
+	return it.land(it.keys.Back())
 }
 
 func (it *iterator) SeekGE(key []byte) bool {
@@ -51,7 +52,7 @@ func (it *iterator) SeekGE(key []byte) bool {
 	if it.lower.set {
 		k = max(k, it.lower.key)
 	}
-	return it.land(it.walk.Seek(k))
+	return it.land(it.keys.Seek(k))
 }
 
 func (it *iterator) SeekLT(key []byte) bool {
@@ -59,15 +60,15 @@ func (it *iterator) SeekLT(key []byte) bool {
 	if it.upper.set {
 		k = min(k, it.upper.key)
 	}
-	return it.land(it.before(k))
+	return it.land(it.keys.SeekPrev(k))
 }
 
 func (it *iterator) Next() bool {
-	return it.valid && it.land(it.walk.Next())
+	return it.valid && it.land(it.keys.SeekNext(it.at))
 }
 
 func (it *iterator) Prev() bool {
-	return it.valid && it.land(it.walk.Prev())
+	return it.valid && it.land(it.keys.SeekPrev(it.at))
 }
 
 func (it *iterator) Valid() bool   { return it.valid }
@@ -87,31 +88,24 @@ func (it *iterator) Close() {
 	if it.closed {
 		return
 	}
-	it.land(false)
+	it.land("", "", false)
 	it.closed = true
-	it.walk = btree.MapIter[string, string]{}
+	it.keys = nil
 	it.view.Release()
-}
-
-// before moves to the last key < k.
-func (it *iterator) before(k string) bool {
-	if it.walk.Seek(k) {
-		return it.walk.Prev()
-	}
-	return it.walk.Last()
 }
 
 // land completes a move of the iterator. It invalidates the previous key and value, and reports whether the new
 // position is valid and within the bounds.
-func (it *iterator) land(arrived bool) bool {
+func (it *iterator) land(key, value string, arrived bool) bool {
 	invariant.True(!it.closed, "engine: iterator used after Close")
 	scribble(it.key)
 	scribble(it.value)
 	it.progress.Err = nil
-	it.valid = arrived && it.within(it.walk.Key()) && !it.view.engine.dead.Load()
+	it.valid = arrived && it.within(key) && !it.view.engine.dead.Load()
 	if it.valid {
-		it.key = append(it.key[:0], it.walk.Key()...)
-		it.value = append(it.value[:0], it.walk.Value()...)
+		it.at = key
+		it.key = append(it.key[:0], key...)
+		it.value = append(it.value[:0], value...)
 		it.valid = it.progress.Arrive(it.key)
 	}
 	return it.valid

@@ -29,7 +29,7 @@ func (v *view) Get(key []byte) ([]byte, bool, error) {
 	if err := v.usable(); err != nil {
 		return nil, false, err
 	}
-	value, ok := v.space.keys.Get(string(key))
+	value, ok := v.space.keys.Lookup(string(key))
 	if !ok {
 		return nil, false, nil
 	}
@@ -73,7 +73,7 @@ func (v *view) lookUp(keys [][]byte) ([]result, error) {
 	}
 	results := make([]result, len(keys))
 	for i, k := range keys {
-		results[i].value, results[i].ok = v.space.keys.Get(string(k))
+		results[i].value, results[i].ok = v.space.keys.Lookup(string(k))
 	}
 	return results, nil
 }
@@ -86,7 +86,7 @@ func (v *view) Iterate(lower, upper []byte) (engine.Iterator, error) {
 		return nil, err
 	}
 	v.Retain()
-	return newIterator(v, v.space.keys.Copy(), lower, upper), nil
+	return newIterator(v, v.space.keys.Clone(), lower, upper), nil
 }
 
 func (v *view) Export() (engine.Iterator, error) { return v.Iterate(nil, nil) }
@@ -127,11 +127,10 @@ func (v *view) Size() engine.Size {
 	v.engine.mu.RLock()
 	defer v.engine.mu.RUnlock()
 	var s engine.Size
-	v.space.keys.Scan(func(key, value string) bool {
+	for key, value := range v.space.keys.All() {
 		s.Keys++
 		s.Bytes += uint64(len(key) + len(value))
-		return true
-	})
+	}
 	s.HeldBytes = s.Bytes
 	return s
 }

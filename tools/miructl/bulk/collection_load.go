@@ -7,7 +7,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
@@ -263,7 +263,7 @@ func (h Held) equals(whole client.Piece, expiry time.Time) bool {
 // Retry calls the given function until a call succeeds, an error is not retryable, or Options.Patience has passed.
 func Retry[T any](ctx context.Context, o Options, done *Progress, do func() (T, error)) (T, error) {
 	first := true
-	return backoff.Retry(ctx, func() (T, error) {
+	return retry(ctx, o.withDefaults(), func() (T, error) {
 		if !first {
 			done.Retries.Add(1)
 		}
@@ -273,5 +273,5 @@ func Retry[T any](ctx context.Context, o Options, done *Progress, do func() (T, 
 			return result, backoff.Permanent(err)
 		}
 		return result, err
-	}, retries(o.withDefaults())...)
+	})
 }

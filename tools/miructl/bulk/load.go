@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -203,7 +203,7 @@ func (l *load) put(ctx, calls context.Context, r numbered) {
 		return
 	}
 	attempts, unknown := 0, false
-	_, err := backoff.Retry(ctx, func() (client.Write, error) {
+	_, err := retry(ctx, l.options, func() (client.Write, error) {
 		if ctx.Err() != nil {
 			return client.Write{}, backoff.Permanent(context.Cause(ctx))
 		}
@@ -220,7 +220,7 @@ func (l *load) put(ctx, calls context.Context, r numbered) {
 			return w, backoff.Permanent(err)
 		}
 		return w, err
-	}, retries(l.options)...)
+	})
 	if err != nil {
 		l.fail(r.line, unknown, fmt.Errorf("%s %d, key %.80s: %w", l.options.Unit, r.line, kvtext.Escape(r.Key), err))
 		return
@@ -245,11 +245,20 @@ func (l *load) stoppedBefore(line int) bool {
 	return l.stopped.Err != nil && l.stopped.Line < line
 }
 
-func retries(o Options) []backoff.RetryOption {
+// retry returns the error of the last attempt, or the cause of the context's end if that has stopped the attempts.
+func retry[T any](ctx context.Context, o Options, attempt func() (T, error)) (T, error) {
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval = 20 * time.Millisecond
 	pauses.MaxInterval = 2 * time.Second
-	return []backoff.RetryOption{backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(o.Patience)}
+	result, err := backoff.Retry(ctx, attempt, backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(o.Patience))
+	switch ended := backoff.AsRetryError(err); {
+	case ended == nil:
+		return result, err
+	case errors.Is(ended.Cause, backoff.ErrPermanent), errors.Is(ended.Cause, backoff.ErrMaxElapsedTime):
+		return result, ended.LastErr
+	default:
+		return result, ended.Cause
+	}
 }
 
 // Retryable reports whether a failed request may succeed if it is sent again. Even an internal fault of a store is

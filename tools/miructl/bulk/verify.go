@@ -8,7 +8,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/miruvor/miruvor/router/client"
@@ -122,14 +122,14 @@ func (b *batch) read(ctx context.Context, from Reader, o Options, done *Progress
 		open[i] = i
 	}
 	attempts := 0
-	_, err := backoff.Retry(ctx, func() (struct{}, error) {
+	_, err := retry(ctx, o, func() (struct{}, error) {
 		if attempts++; attempts > 1 {
 			done.Retries.Add(int64(len(open)))
 		}
 		var err error
 		open, err = b.readOnce(ctx, from, o, open)
 		return struct{}{}, err
-	}, retries(o)...)
+	})
 	if err != nil {
 		r := b.records[open[0]]
 		return fmt.Errorf("%s %d, key %s: %w", o.Unit, r.line, kvtext.Escape(r.Key), err)

@@ -76,9 +76,9 @@ func (t *Target) CheckEmpty(ctx context.Context, s *Dataset) error {
 				return classify(err)
 			}
 			keys := conn.Scan(ctx, 0, "", scanCount).Iterator()
-			for keys.Next(ctx) {
-				if !strings.HasPrefix(keys.Val(), temporaryPrefix) {
-					return fmt.Errorf("%w, such as %s", ErrNotEmpty, describeKey(d.Database, []byte(keys.Val())))
+			for key := range keys.Vals(ctx) {
+				if !strings.HasPrefix(key, temporaryPrefix) {
+					return fmt.Errorf("%w, such as %s", ErrNotEmpty, describeKey(d.Database, []byte(key)))
 				}
 			}
 			if err := keys.Err(); err != nil {

@@ -158,9 +158,9 @@ func (w *writer) removeTemporary(ctx context.Context, prefix string) error {
 	keys, pipe := w.conn.Scan(ctx, 0, prefix+"*", scanCount).Iterator(), w.conn.Pipeline()
 	// Queue all deletions in one pipeline. It cannot grow large, because an export leaves at most one batch of
 	// temporary keys behind.
-	for keys.Next(ctx) {
-		if keys.Val() != ownerKey {
-			pipe.Unlink(ctx, keys.Val())
+	for key := range keys.Vals(ctx) {
+		if key != ownerKey {
+			pipe.Unlink(ctx, key)
 		}
 	}
 	_, err := pipe.Exec(ctx)

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
@@ -68,6 +68,9 @@ func awaitNamespaces(ctx context.Context, pd *pdclient.Client) error {
 		}
 		return struct{}{}, err
 	}, backoff.WithBackOff(backoff.NewConstantBackOff(50*time.Millisecond)), backoff.WithMaxElapsedTime(demoPatience))
+	if errors.Is(err, backoff.ErrMaxElapsedTime) {
+		return backoff.AsRetryError(err).LastErr
+	}
 	return err
 }
 

@@ -104,7 +104,7 @@ func TestAFastScanDoesNotEvictOtherCursors(t *testing.T) {
 	}
 	quick := c.Scan(ctx, 0, "", 1).Iterator()
 	n := 0
-	for quick.Next(ctx) {
+	for range quick.Vals(ctx) {
 		n++
 	}
 	if quick.Err() != nil || n != 100 {

@@ -46,17 +46,17 @@ func TestAnUpgradeOfRocksDBChangesWhatGoCachesBy(t *testing.T) {
 
 func TestDistWarnsOfVersionsThatNoReleaseHas(t *testing.T) {
 	for _, c := range []struct{ goVersion, rocksDB, want string }{
-		{"go1.26.10", "11.8.1", ""},
-		{"go1.26.11", "11.8.1", ""},
-		{"go1.26.8", "11.8.1", "go1.26.8, with known vulnerabilities"},
-		{"go1.27.0", "11.8.1", "tested with go1.26"},
-		{"go1.26.10", "7.8.3", "RocksDB 7.8.3"},
+		{"go1.27.10", "11.8.1", ""},
+		{"go1.27.11", "11.8.1", ""},
+		{"go1.27.8", "11.8.1", "go1.27.8, with known vulnerabilities"},
+		{"go1.28.0", "11.8.1", "tested with go1.27"},
+		{"go1.27.10", "7.8.3", "RocksDB 7.8.3"},
 	} {
 		dir := t.TempDir()
 		imitateRocksDB(t, dir, c.rocksDB)
 		t.Setenv("ROCKSDB", dir)
 		write(t, filepath.Join(dir, "go"), "#!/bin/sh\necho "+c.goVersion)
-		out, err := run("PATH="+dir+":"+os.Getenv("PATH"), "dist-warnings", "1.26.10", "11.8.1")
+		out, err := run("PATH="+dir+":"+os.Getenv("PATH"), "dist-warnings", "1.27.10", "11.8.1")
 		if err != nil || !strings.Contains(out, c.want) || (c.want == "" && out != "") {
 			t.Errorf("%+v: %v: %s", c, err, out)
 		}

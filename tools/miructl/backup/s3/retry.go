@@ -12,7 +12,7 @@ import (
 	"time"
 
 	awsretry "github.com/aws/aws-sdk-go-v2/aws/retry"
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 	"github.com/minio/minio-go/v7"
 )
 
