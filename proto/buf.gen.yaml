@@ -18,3 +18,5 @@ plugins:
       - miruvor.peer.v1
       - miruvor.relay.v1
       - miruvor.pd.v1.ReplicaReport # a store encodes one per replica and heartbeat, to find those that changed
+      - miruvor.pd.v1.EarlyExpiry # these are parts of it in another file, which buf does not add by itself
+      - miruvor.pd.v1.Redating
