@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -198,9 +200,10 @@ func TestAnEtcdJumpsAfterAllMachinesReturnToTheirSnapshots(t *testing.T) {
 					follow()
 				}
 				s.kill(reverted)
-				for _, dir := range []string{s.driver.dir, s.stores[0].dir, log} {
+				for _, dir := range []string{s.driver.dir, s.stores[0].dir} {
 					s.must(errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(dir+"-snapshot"))))
 				}
+				s.must(revertInPlace(log, log+"-snapshot"))
 				s.restart(0, reverted...)
 				if witness != "a router" {
 					s.restart(0, s.router)
@@ -280,4 +283,22 @@ func (s *etcdScene) contents() string {
 		pairs = append(pairs, fmt.Sprintf("%s=%s", kv.Key, kv.Value))
 	}
 	return strings.Join(pairs, " ")
+}
+
+// revertInPlace gives files the contents of their copies, and removes those that have none. Like a volume snapshot, it
+// keeps their inodes, by which a store would otherwise recognize its Raft log as a copy.
+func revertInPlace(dir, copies string) error {
+	return fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		data, err := os.ReadFile(filepath.Join(copies, name))
+		if errors.Is(err, fs.ErrNotExist) {
+			return os.Remove(filepath.Join(dir, name))
+		}
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(filepath.Join(dir, name), data, 0o600)
+	})
 }
