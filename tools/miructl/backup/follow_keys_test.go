@@ -41,6 +41,19 @@ func TestDeltasOfASpareWithAnotherKeyMakeABaseDue(t *testing.T) {
 	}
 }
 
+func TestAProcessThatLosesAnEmptyLocationLeavesTimeForTheFirstDelta(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		p := newBackupProcess(nil, Directory(t.TempDir()), FollowOptions{Every: time.Second})
+		for _, want := range []time.Duration{0, time.Second, 3 * time.Second} {
+			began := time.Now()
+			if err := p.awaitPredecessor(t.Context()); err != nil || time.Since(began) != want {
+				t.Errorf("it has waited %v, want %v: %v", time.Since(began), want, err)
+			}
+			p.becomeSpare()
+		}
+	})
+}
+
 func TestAWaitingProcessShowsThatItRuns(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		var idle, full int

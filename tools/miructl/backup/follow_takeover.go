@@ -122,6 +122,10 @@ func (p *backupProcess) applyKeep(ctx context.Context, isEmpty bool) error {
 // its next incremental backup is overdue by a safety margin.
 func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	c, err := p.newestChain(ctx)
+	if c == nil && err == nil && p.extraWait > 0 { // The process that has taken over has not yet written its first delta.
+		p.idle(ctx, p.extraWait)
+		c, err = p.newestChain(ctx)
+	}
 	if c == nil {
 		return err
 	}
