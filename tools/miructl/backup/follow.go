@@ -50,7 +50,7 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 		case errors.Is(err, errSuperseded):
 			p.becomeSpare()
 			continue
-		case err != nil && p.written.IsZero() && !bulk.Retryable(err) && !errors.Is(err, client.ErrCutLost):
+		case err != nil && p.written.IsZero() && !retryMayMend(err):
 			return err
 		case err != nil:
 			pause = min(p.options.Every, maxRetryPause)
@@ -60,6 +60,10 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 		p.reported = time.Now()
 		p.idle(ctx, pause)
 	}
+}
+
+func retryMayMend(err error) bool {
+	return bulk.Retryable(err) || errors.Is(err, client.ErrCutLost) || errors.Is(err, errLayoutsOutdated)
 }
 
 // backupProcess is the state of one call of Follow. Only Follow's goroutine uses it.

@@ -52,28 +52,52 @@ func TestABackupNeverRecordsALayoutThatItsCutContradicts(t *testing.T) {
 	})
 }
 
+func shopAttachment(spread bool) Attachments {
+	return Attachments{NamespacesAttachment: fmt.Appendf(nil, `{"namespaces":[{"name":"shop","id":"1","spread":%v}]}`, spread)}
+}
+
+func unspreadShop(context.Context) []*pdpb.Namespace { return shopAttachment(false).namespaces() }
+
 func TestABackupReadsTheLayoutsAgainAfterAReturnToVolumeSnapshots(t *testing.T) {
-	shop := func(spread bool) Attachments {
-		return Attachments{NamespacesAttachment: fmt.Appendf(nil, `{"namespaces":[{"name":"shop","id":"1","spread":%v}]}`, spread)}
-	}
-	present := func(context.Context) []*pdpb.Namespace { return shop(false).namespaces() }
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		from, attached := &gatedCutter{gate: &kvpb.Gate{}}, shop(true)
-		_, err := MatchingCut(t.Context(), from, from.CreateCut, attached, present, func() { maps.Copy(attached, shop(false)) })
+		from, attached := &gatedCutter{gate: &kvpb.Gate{}}, shopAttachment(true)
+		_, err := MatchingCut(t.Context(), from, from.CreateCut, attached, unspreadShop, func() { maps.Copy(attached, shopAttachment(false)) })
 		if err != nil || from.held != 1 || attached.namespaces()[0].Spread {
 			t.Errorf("a single backup has %d cuts and %s: %v", from.held, attached, err)
 		}
 	})
 
 	x := newIdlePair(t)
-	x.source.options.Attach = func(context.Context) Attachments { return shop(true) }
+	x.source.options.Attach = func(context.Context) Attachments { return shopAttachment(true) }
 	x.step(x.source)
-	x.source.options.Namespaces, x.source.options.Excluded = present, []string{"other"} // The second one ends the chain.
+	x.source.options.Namespaces, x.source.options.Excluded = unspreadShop, []string{"other"} // The second one ends the chain.
 	if err := x.source.step(t.Context()); !errors.Is(err, errLayoutsOutdated) {
 		t.Errorf("a new chain has begun with %v", err)
 	}
-	x.source.options.Attach = func(context.Context) Attachments { return shop(false) }
+	x.source.options.Attach = func(context.Context) Attachments { return shopAttachment(false) }
 	x.step(x.source)
+}
+
+func TestABackupProcessRetriesAFirstDeltaWhoseLayoutsAreOutdated(t *testing.T) {
+	x := newFollowed(t)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	var attempts []Status
+	err := Follow(ctx, x.Client, x.at, FollowOptions{
+		Every: minEvery, Namespaces: unspreadShop,
+		Attach: func(context.Context) Attachments { return shopAttachment(len(attempts) == 0) },
+		Report: func(_ context.Context, s Status) {
+			if attempts = append(attempts, s); len(attempts) == 2 {
+				stop()
+			}
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if first, second := attempts[0], attempts[1]; !errors.Is(first.Err, errLayoutsOutdated) || first.Newest != nil || second.Newest == nil {
+		t.Errorf("the attempts gave %+v, and then %+v", first, second)
+	}
 }
 
 func TestACutHidesExactlyOneLayoutDuringASwitch(t *testing.T) {
