@@ -123,11 +123,11 @@ func (m *machine) open(c *Command) error {
 	case err != nil:
 		return err
 	case c.Seen.IsLost(&m.head):
-		m.head.Revision = c.Seen.Revision
+		return m.jump(c.Seen.Revision)
 	case stamped && c.Kind != Jump:
 		return nil
 	}
-	return m.jump()
+	return m.jump(m.head.Revision)
 }
 
 func (m *machine) loadHead() (stamped bool, err error) {
@@ -175,10 +175,10 @@ func (m *machine) create(historyMs uint64) error {
 }
 
 // jump leaves behind every revision that clients may have seen (E4). It needs no grace period, because a read from before
-// the jump must fail.
-func (m *machine) jump() error {
+// the jump must fail. The argument is the highest revision that is known to have existed.
+func (m *machine) jump(highest int64) error {
 	h := &m.head
-	h.Revision, h.Ahead = h.jumpTarget(m.nowMs, m.records.Recoveries())
+	h.Revision, h.Ahead = h.jumpTarget(highest, m.nowMs, m.records.Recoveries())
 	h.Floor = h.Revision
 	h.moveHorizon(h.Floor)
 	h.Era = m.records.NextVersion()
@@ -195,14 +195,15 @@ func (m *machine) jump() error {
 // restores of one backup would then meet.
 //
 // A revision that the clock does not cover is raised by a distance instead. It counts once for each recovery, since the
-// lost ones may have jumped too.
-func (h *Head) jumpTarget(nowMs, recoveries uint64) (revision int64, ahead bool) {
+// lost ones may have jumped too. Those distances start at the head, because "highest" may already contain some of them.
+// Counting them twice would pass the target of the next jump, which may know neither this one nor "highest".
+func (h *Head) jumpTarget(highest int64, nowMs, recoveries uint64) (revision int64, ahead bool) {
 	byClock := revisionsPerMs * int64(min(max(nowMs, originMs)-originMs, maxClockMs))
-	if byClock > h.Revision && !h.Ahead {
+	if byClock > highest && !h.Ahead {
 		return byClock, false
 	}
 	missed := min(recoveries-min(recoveries, h.Stamp.Recoveries), maxMissedRecoveries)
-	byDistance := h.Revision + jumpDistance*int64(max(missed, 1))
+	byDistance := max(h.Revision+jumpDistance*int64(missed), highest+jumpDistance)
 	return max(byClock, byDistance), byDistance > byClock
 }
 
