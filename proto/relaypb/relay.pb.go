@@ -201,8 +201,10 @@ type ForwardRequest struct {
 	// The sender asks for a Lease, and has this version of the receiver's interests.
 	WantsLease       bool   `protobuf:"varint,7,opt,name=wants_lease,json=wantsLease,proto3" json:"wants_lease,omitempty"`
 	InterestsVersion uint64 `protobuf:"varint,8,opt,name=interests_version,json=interestsVersion,proto3" json:"interests_version,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The receiver handles it before the operations, also in a retry.
+	Gap           *Gap `protobuf:"bytes,9,opt,name=gap,proto3" json:"gap,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ForwardRequest) Reset() {
@@ -291,6 +293,13 @@ func (x *ForwardRequest) GetInterestsVersion() uint64 {
 	return 0
 }
 
+func (x *ForwardRequest) GetGap() *Gap {
+	if x != nil {
+		return x.Gap
+	}
+	return nil
+}
+
 type ForwardResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each operation, or none if the request did not run.
@@ -302,7 +311,9 @@ type ForwardResponse struct {
 	// Set if the sender has asked for it, and the receiver grants it.
 	Lease *Lease `protobuf:"bytes,4,opt,name=lease,proto3" json:"lease,omitempty"`
 	// The receiver's last report of usage was empty, and it will send one that is not as soon as that changes.
-	UsesNoQuota   bool `protobuf:"varint,5,opt,name=uses_no_quota,json=usesNoQuota,proto3" json:"uses_no_quota,omitempty"`
+	UsesNoQuota bool `protobuf:"varint,5,opt,name=uses_no_quota,json=usesNoQuota,proto3" json:"uses_no_quota,omitempty"`
+	// Set if the sender has missed messages of the receiver.
+	Gap           *Gap `protobuf:"bytes,6,opt,name=gap,proto3" json:"gap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -372,6 +383,77 @@ func (x *ForwardResponse) GetUsesNoQuota() bool {
 	return false
 }
 
+func (x *ForwardResponse) GetGap() *Gap {
+	if x != nil {
+		return x.Gap
+	}
+	return nil
+}
+
+// Gap tells a router that published messages have not reached it. It disconnects the subscribers that may have missed one.
+type Gap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Grows with each loss. A router handles only a gap above the last one from the same router.
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// Where the messages were published, as in Interests.
+	Hashes []uint64 `protobuf:"fixed64,2,rep,packed,name=hashes,proto3" json:"hashes,omitempty"`
+	// They may have been published anywhere.
+	Everywhere    bool `protobuf:"varint,3,opt,name=everywhere,proto3" json:"everywhere,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Gap) Reset() {
+	*x = Gap{}
+	mi := &file_relaypb_relay_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Gap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Gap) ProtoMessage() {}
+
+func (x *Gap) ProtoReflect() protoreflect.Message {
+	mi := &file_relaypb_relay_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Gap.ProtoReflect.Descriptor instead.
+func (*Gap) Descriptor() ([]byte, []int) {
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Gap) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Gap) GetHashes() []uint64 {
+	if x != nil {
+		return x.Hashes
+	}
+	return nil
+}
+
+func (x *Gap) GetEverywhere() bool {
+	if x != nil {
+		return x.Everywhere
+	}
+	return false
+}
+
 // Lease lets its holder omit the granting router from operations on channels that are outside its interests. Until the lease
 // ends, that router confirms no other subscription before the holder has answered a VERB_ANNOUNCE.
 type Lease struct {
@@ -385,7 +467,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_relaypb_relay_proto_msgTypes[2]
+	mi := &file_relaypb_relay_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -397,7 +479,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[2]
+	mi := &file_relaypb_relay_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -410,7 +492,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{2}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Lease) GetDurationUs() int64 {
@@ -441,7 +523,7 @@ type Interests struct {
 
 func (x *Interests) Reset() {
 	*x = Interests{}
-	mi := &file_relaypb_relay_proto_msgTypes[3]
+	mi := &file_relaypb_relay_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +535,7 @@ func (x *Interests) String() string {
 func (*Interests) ProtoMessage() {}
 
 func (x *Interests) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[3]
+	mi := &file_relaypb_relay_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +548,7 @@ func (x *Interests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interests.ProtoReflect.Descriptor instead.
 func (*Interests) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{3}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Interests) GetVersion() uint64 {
@@ -500,7 +582,7 @@ type Sentinel struct {
 
 func (x *Sentinel) Reset() {
 	*x = Sentinel{}
-	mi := &file_relaypb_relay_proto_msgTypes[4]
+	mi := &file_relaypb_relay_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -512,7 +594,7 @@ func (x *Sentinel) String() string {
 func (*Sentinel) ProtoMessage() {}
 
 func (x *Sentinel) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[4]
+	mi := &file_relaypb_relay_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -525,7 +607,7 @@ func (x *Sentinel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sentinel.ProtoReflect.Descriptor instead.
 func (*Sentinel) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{4}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Sentinel) GetRedisAddr() string {
@@ -576,7 +658,7 @@ type Choices struct {
 
 func (x *Choices) Reset() {
 	*x = Choices{}
-	mi := &file_relaypb_relay_proto_msgTypes[5]
+	mi := &file_relaypb_relay_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -588,7 +670,7 @@ func (x *Choices) String() string {
 func (*Choices) ProtoMessage() {}
 
 func (x *Choices) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[5]
+	mi := &file_relaypb_relay_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -601,7 +683,7 @@ func (x *Choices) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choices.ProtoReflect.Descriptor instead.
 func (*Choices) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{5}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Choices) GetVersion() uint64 {
@@ -629,7 +711,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_relaypb_relay_proto_msgTypes[6]
+	mi := &file_relaypb_relay_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -641,7 +723,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[6]
+	mi := &file_relaypb_relay_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -654,7 +736,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{6}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Choice) GetRedisAddr() string {
@@ -696,7 +778,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_relaypb_relay_proto_msgTypes[7]
+	mi := &file_relaypb_relay_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +790,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[7]
+	mi := &file_relaypb_relay_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +803,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{7}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Op) GetVerb() Verb {
@@ -826,7 +908,7 @@ type AccountUsage struct {
 
 func (x *AccountUsage) Reset() {
 	*x = AccountUsage{}
-	mi := &file_relaypb_relay_proto_msgTypes[8]
+	mi := &file_relaypb_relay_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -838,7 +920,7 @@ func (x *AccountUsage) String() string {
 func (*AccountUsage) ProtoMessage() {}
 
 func (x *AccountUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[8]
+	mi := &file_relaypb_relay_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -851,7 +933,7 @@ func (x *AccountUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountUsage.ProtoReflect.Descriptor instead.
 func (*AccountUsage) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{8}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AccountUsage) GetAccount() string {
@@ -901,7 +983,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_relaypb_relay_proto_msgTypes[9]
+	mi := &file_relaypb_relay_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -913,7 +995,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[9]
+	mi := &file_relaypb_relay_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -926,7 +1008,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{9}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Result) GetCount() int64 {
@@ -954,7 +1036,7 @@ var File_relaypb_relay_proto protoreflect.FileDescriptor
 
 const file_relaypb_relay_proto_rawDesc = "" +
 	"\n" +
-	"\x13relaypb/relay.proto\x12\x10miruvor.relay.v1\"\x97\x02\n" +
+	"\x13relaypb/relay.proto\x12\x10miruvor.relay.v1\"\xc0\x02\n" +
 	"\x0eForwardRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x1a\n" +
@@ -964,13 +1046,21 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x0fchoices_version\x18\x06 \x01(\x04R\x0echoicesVersion\x12\x1f\n" +
 	"\vwants_lease\x18\a \x01(\bR\n" +
 	"wantsLease\x12+\n" +
-	"\x11interests_version\x18\b \x01(\x04R\x10interestsVersion\"\x85\x02\n" +
+	"\x11interests_version\x18\b \x01(\x04R\x10interestsVersion\x12'\n" +
+	"\x03gap\x18\t \x01(\v2\x15.miruvor.relay.v1.GapR\x03gap\"\xae\x02\n" +
 	"\x0fForwardResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\x126\n" +
 	"\bsentinel\x18\x02 \x01(\v2\x1a.miruvor.relay.v1.SentinelR\bsentinel\x123\n" +
 	"\achoices\x18\x03 \x01(\v2\x19.miruvor.relay.v1.ChoicesR\achoices\x12-\n" +
 	"\x05lease\x18\x04 \x01(\v2\x17.miruvor.relay.v1.LeaseR\x05lease\x12\"\n" +
-	"\ruses_no_quota\x18\x05 \x01(\bR\vusesNoQuota\"c\n" +
+	"\ruses_no_quota\x18\x05 \x01(\bR\vusesNoQuota\x12'\n" +
+	"\x03gap\x18\x06 \x01(\v2\x15.miruvor.relay.v1.GapR\x03gap\"U\n" +
+	"\x03Gap\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x16\n" +
+	"\x06hashes\x18\x02 \x03(\x06R\x06hashes\x12\x1e\n" +
+	"\n" +
+	"everywhere\x18\x03 \x01(\bR\n" +
+	"everywhere\"c\n" +
 	"\x05Lease\x12\x1f\n" +
 	"\vduration_us\x18\x01 \x01(\x03R\n" +
 	"durationUs\x129\n" +
@@ -1060,42 +1150,45 @@ func file_relaypb_relay_proto_rawDescGZIP() []byte {
 }
 
 var file_relaypb_relay_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_relaypb_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_relaypb_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_relaypb_relay_proto_goTypes = []any{
 	(Kind)(0),               // 0: miruvor.relay.v1.Kind
 	(Verb)(0),               // 1: miruvor.relay.v1.Verb
 	(*ForwardRequest)(nil),  // 2: miruvor.relay.v1.ForwardRequest
 	(*ForwardResponse)(nil), // 3: miruvor.relay.v1.ForwardResponse
-	(*Lease)(nil),           // 4: miruvor.relay.v1.Lease
-	(*Interests)(nil),       // 5: miruvor.relay.v1.Interests
-	(*Sentinel)(nil),        // 6: miruvor.relay.v1.Sentinel
-	(*Choices)(nil),         // 7: miruvor.relay.v1.Choices
-	(*Choice)(nil),          // 8: miruvor.relay.v1.Choice
-	(*Op)(nil),              // 9: miruvor.relay.v1.Op
-	(*AccountUsage)(nil),    // 10: miruvor.relay.v1.AccountUsage
-	(*Result)(nil),          // 11: miruvor.relay.v1.Result
-	nil,                     // 12: miruvor.relay.v1.Choices.MastersEntry
+	(*Gap)(nil),             // 4: miruvor.relay.v1.Gap
+	(*Lease)(nil),           // 5: miruvor.relay.v1.Lease
+	(*Interests)(nil),       // 6: miruvor.relay.v1.Interests
+	(*Sentinel)(nil),        // 7: miruvor.relay.v1.Sentinel
+	(*Choices)(nil),         // 8: miruvor.relay.v1.Choices
+	(*Choice)(nil),          // 9: miruvor.relay.v1.Choice
+	(*Op)(nil),              // 10: miruvor.relay.v1.Op
+	(*AccountUsage)(nil),    // 11: miruvor.relay.v1.AccountUsage
+	(*Result)(nil),          // 12: miruvor.relay.v1.Result
+	nil,                     // 13: miruvor.relay.v1.Choices.MastersEntry
 }
 var file_relaypb_relay_proto_depIdxs = []int32{
-	9,  // 0: miruvor.relay.v1.ForwardRequest.ops:type_name -> miruvor.relay.v1.Op
-	11, // 1: miruvor.relay.v1.ForwardResponse.results:type_name -> miruvor.relay.v1.Result
-	6,  // 2: miruvor.relay.v1.ForwardResponse.sentinel:type_name -> miruvor.relay.v1.Sentinel
-	7,  // 3: miruvor.relay.v1.ForwardResponse.choices:type_name -> miruvor.relay.v1.Choices
-	4,  // 4: miruvor.relay.v1.ForwardResponse.lease:type_name -> miruvor.relay.v1.Lease
-	5,  // 5: miruvor.relay.v1.Lease.interests:type_name -> miruvor.relay.v1.Interests
-	12, // 6: miruvor.relay.v1.Choices.masters:type_name -> miruvor.relay.v1.Choices.MastersEntry
-	1,  // 7: miruvor.relay.v1.Op.verb:type_name -> miruvor.relay.v1.Verb
-	0,  // 8: miruvor.relay.v1.Op.kind:type_name -> miruvor.relay.v1.Kind
-	10, // 9: miruvor.relay.v1.Op.usage:type_name -> miruvor.relay.v1.AccountUsage
-	5,  // 10: miruvor.relay.v1.Op.interests:type_name -> miruvor.relay.v1.Interests
-	8,  // 11: miruvor.relay.v1.Choices.MastersEntry.value:type_name -> miruvor.relay.v1.Choice
-	2,  // 12: miruvor.relay.v1.Relay.Forward:input_type -> miruvor.relay.v1.ForwardRequest
-	3,  // 13: miruvor.relay.v1.Relay.Forward:output_type -> miruvor.relay.v1.ForwardResponse
-	13, // [13:14] is the sub-list for method output_type
-	12, // [12:13] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	10, // 0: miruvor.relay.v1.ForwardRequest.ops:type_name -> miruvor.relay.v1.Op
+	4,  // 1: miruvor.relay.v1.ForwardRequest.gap:type_name -> miruvor.relay.v1.Gap
+	12, // 2: miruvor.relay.v1.ForwardResponse.results:type_name -> miruvor.relay.v1.Result
+	7,  // 3: miruvor.relay.v1.ForwardResponse.sentinel:type_name -> miruvor.relay.v1.Sentinel
+	8,  // 4: miruvor.relay.v1.ForwardResponse.choices:type_name -> miruvor.relay.v1.Choices
+	5,  // 5: miruvor.relay.v1.ForwardResponse.lease:type_name -> miruvor.relay.v1.Lease
+	4,  // 6: miruvor.relay.v1.ForwardResponse.gap:type_name -> miruvor.relay.v1.Gap
+	6,  // 7: miruvor.relay.v1.Lease.interests:type_name -> miruvor.relay.v1.Interests
+	13, // 8: miruvor.relay.v1.Choices.masters:type_name -> miruvor.relay.v1.Choices.MastersEntry
+	1,  // 9: miruvor.relay.v1.Op.verb:type_name -> miruvor.relay.v1.Verb
+	0,  // 10: miruvor.relay.v1.Op.kind:type_name -> miruvor.relay.v1.Kind
+	11, // 11: miruvor.relay.v1.Op.usage:type_name -> miruvor.relay.v1.AccountUsage
+	6,  // 12: miruvor.relay.v1.Op.interests:type_name -> miruvor.relay.v1.Interests
+	9,  // 13: miruvor.relay.v1.Choices.MastersEntry.value:type_name -> miruvor.relay.v1.Choice
+	2,  // 14: miruvor.relay.v1.Relay.Forward:input_type -> miruvor.relay.v1.ForwardRequest
+	3,  // 15: miruvor.relay.v1.Relay.Forward:output_type -> miruvor.relay.v1.ForwardResponse
+	15, // [15:16] is the sub-list for method output_type
+	14, // [14:15] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_relaypb_relay_proto_init() }
@@ -1109,7 +1202,7 @@ func file_relaypb_relay_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_relaypb_relay_proto_rawDesc), len(file_relaypb_relay_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

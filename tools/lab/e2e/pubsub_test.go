@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -67,6 +69,22 @@ func TestEndToEndMessagesCrossRouters(t *testing.T) {
 	signal(second, syscall.SIGCONT)
 	expect("paused router")
 	awaitCount()
+
+	signal(second, syscall.SIGSTOP)
+	eventually(t, time.Minute, "a message for the paused router to be dropped", func() error {
+		publisher.Do("publish", "c", strings.Repeat("x", 4<<20))
+		if c.router.metric(t, "miruvor_router_pubsub_dropped_total", "") == 0 {
+			return errors.New("none is dropped")
+		}
+		return nil
+	})
+	signal(second, syscall.SIGCONT)
+	eventually(t, time.Minute, "the subscriber that has missed it to be disconnected", func() error {
+		if second.metric(t, "miruvor_router_pubsub_interrupted_subscribers_total", "") != 1 || second.metric(t, "miruvor_router_pubsub_subscribers", "") != 0 {
+			return errors.New("it is connected")
+		}
+		return nil
+	})
 
 	second.kill()
 	publishToNone("dead router")

@@ -32,8 +32,9 @@ type Hub struct {
 	queued     budget.Budget // limits the memory of the messages in the subscribers' queues
 	subscribed budget.Shared // limits the memory of the subscriptions
 
-	delivered, evicted, triedPatterns atomic.Int64
-	evicting                          sync.Mutex
+	delivered, triedPatterns atomic.Int64
+	evicted                  [causes]atomic.Int64
+	evicting                 sync.Mutex
 
 	interests interests
 
@@ -213,7 +214,7 @@ func (h *Hub) evictSlowest() {
 		if !h.overfull() {
 			return
 		}
-		b.of.evict()
+		b.of.evict(TooSlow)
 	}
 }
 

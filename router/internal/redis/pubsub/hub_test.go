@@ -9,7 +9,7 @@ import (
 )
 
 func subscribe(h *Hub) *Subscriber {
-	s := h.NewSubscriber("", func() {})
+	s := h.NewSubscriber("", func(Cause) {})
 	s.Subscribe(Channel, [][]byte{[]byte("c"), []byte("c")})
 	return s
 }
@@ -24,11 +24,11 @@ func TestASharedMessageIsChargedOnceAndCloseFreesEverything(t *testing.T) {
 	for range 100 {
 		all = append(all, subscribe(h))
 	}
-	if got := h.run(publication(string(make([]byte, 1<<19)))).Count; got != 100 || h.evicted.Load() > 0 {
-		t.Errorf("%d receivers, %d evicted", got, h.evicted.Load())
+	if got := h.run(publication(string(make([]byte, 1<<19)))).Count; got != 100 || h.evicted[TooSlow].Load() > 0 {
+		t.Errorf("%d receivers, %d evicted", got, h.evicted[TooSlow].Load())
 	}
 	for range all[0].Drain {
-		all[0].evict() // as if its write were blocked
+		all[0].evict(TooSlow) // as if its write were blocked
 	}
 	for _, s := range all {
 		s.Close()

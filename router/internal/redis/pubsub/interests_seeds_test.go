@@ -105,7 +105,7 @@ func (h *history) run(length time.Duration) {
 
 func (h *history) beginSubscription(router int) {
 	m := h.routers[router]
-	s := &subscription{on: m, began: time.Now(), Subscriber: m.Hub().NewSubscriber("", func() {})}
+	s := &subscription{on: m, began: time.Now(), Subscriber: m.Hub().NewSubscriber("", func(Cause) {})}
 	s.subject = subject{[]Kind{Channel, ShardChannel}[h.choose.IntN(2)], fmt.Sprintf("__ns:n%d__:%d", h.choose.IntN(6), h.choose.IntN(2))}
 	h.subscriptions = append(h.subscriptions, s)
 	go func() {

@@ -170,7 +170,7 @@ func TestAPublicationTriesOnlyThePatternsOfItsNamespace(t *testing.T) {
 		tried = append(tried, string(pattern))
 		return true
 	})
-	h.NewSubscriber("", func() {}).Subscribe(Pattern, [][]byte{[]byte("root"), []byte(shop + "shop"), []byte(wiki + "wiki")})
+	h.NewSubscriber("", func(Cause) {}).Subscribe(Pattern, [][]byte{[]byte("root"), []byte(shop + "shop"), []byte(wiki + "wiki")})
 	h.run(&relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: Channel, Name: []byte(shop + "a")})
 	h.PublishEvent("", []byte("a"), nil, nil)
 	if fmt.Sprint(tried) != "[shop root]" {

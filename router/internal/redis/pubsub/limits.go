@@ -32,7 +32,9 @@ const (
 	// maxLagBytes limits the data that is queued for another router while that router lags behind. Further messages
 	// to it are dropped.
 	maxLagBytes = 16 << 20
-	retryPause  = 100 * time.Millisecond
+	// maxGapInterests bounds the list in a [gap]. A larger gap concerns all subscribers of the peer.
+	maxGapInterests = 1024
+	retryPause      = 100 * time.Millisecond
 )
 
 // Limits for interests and the leases on them.

@@ -139,6 +139,9 @@ func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 	}
 	p := &peer{mesh: m, id: r.PeerId, addr: r.PeerAddr, client: relaypb.NewRelayClient(conn), listed: true, ready: make(chan struct{}, 1)}
 	p.servesRedis = r.RedisAddr != ""
+	if p.servesRedis && m.published.Load() > 0 {
+		p.gap = gap{number: m.sequence.Add(1), everywhere: true}
+	}
 	p.batchFor(0).sealed = true // Keep the first batch empty, so that the first request only checks that the peer is up.
 	m.peers[p.id] = p
 	m.goroutines.Go(func() {

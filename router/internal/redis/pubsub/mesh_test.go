@@ -166,7 +166,7 @@ func TestAHungRouterIsAwaitedOnceAndItsQueueIsBounded(t *testing.T) {
 		}
 		close(resumed)
 		a.awaitSubscribers(t, 2)
-		b.expect(t, "first", large, large, large)
+		expectEvicted(t, "the subscriber of the hung router", b.subscriber, true)
 		if got := a.dropped.Load(); got != 2 {
 			t.Errorf("%d messages count as dropped", got)
 		}

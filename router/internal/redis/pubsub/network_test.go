@@ -173,7 +173,7 @@ func (n *network) subscribe(router int, kind Kind, names ...string) *Subscriber 
 	for _, name := range names {
 		all = append(all, []byte(name))
 	}
-	s := n.routers[router].Hub().NewSubscriber("", func() {})
+	s := n.routers[router].Hub().NewSubscriber("", func(Cause) {})
 	s.Subscribe(kind, all)
 	return s
 }

@@ -39,23 +39,24 @@ type peer struct {
 	choices *relaypb.Choices
 
 	lease       lease
+	gap         gap
 	usesNoQuota bool   // the peer's last response has said so, and no report of usage has contradicted it
 	exchanged   string // the payload of the last Mesh.Exchange that the peer has answered
 
-	receiving  sync.Mutex
-	received   uint64 // the sequence number of the last request from the peer
-	receivedAt time.Time
+	receiving   sync.Mutex
+	received    uint64 // the sequence number of the last request from the peer
+	receivedAt  time.Time
+	acceptedGap uint64 // the number of the last gap that the peer has reported
 }
 
 // batch holds the operations of one request to another router, and later their results. Once "sealed" is true, no
 // more operations may be added. peer.mu guards the fields.
 type batch struct {
-	ops      []*relaypb.Op
-	bytes    int
-	messages int64
-	sealed   bool
-	results  []*relaypb.Result
-	done     chan struct{}
+	ops     []*relaypb.Op
+	bytes   int
+	sealed  bool
+	results []*relaypb.Result
+	done    chan struct{}
 }
 
 // release stores the batch's results, and wakes the clients that wait for them. Only the first call has an effect.
@@ -82,14 +83,12 @@ func (p *peer) enqueue(op *relaypb.Op) (_ part, awaited bool) {
 }
 
 func (p *peer) enqueueLocked(op *relaypb.Op) (_ part, awaited bool) {
-	size, isMessage := sizeOf(op), op.Verb == relaypb.Verb_VERB_PUBLISH
+	size := sizeOf(op)
 	switch {
 	case p.lagging && !usefulLate(op.Verb):
 		return part{}, false
 	case p.lagging && p.bytes+size > maxLagBytes:
-		if isMessage {
-			p.mesh.dropped.Add(1)
-		}
+		p.drop(op)
 		return part{}, false
 	}
 	b := p.batchFor(size)
@@ -99,9 +98,6 @@ func (p *peer) enqueueLocked(op *relaypb.Op) (_ part, awaited bool) {
 	// If the operation has a large result, add no more operations to this batch. A response has room for only one
 	// large result.
 	b.sealed = hasLargeResult(op.Verb)
-	if isMessage {
-		b.messages++
-	}
 	signal(p.ready)
 	return part{p, b, len(b.ops) - 1}, !p.lagging
 }
@@ -135,7 +131,7 @@ func (p *peer) run() {
 			if m.ctx.Err() != nil || m.removeIfGone(p) {
 				return
 			}
-			m.dropped.Add(p.discard())
+			p.discard()
 			if !warned {
 				m.config.Log.Warn(cannotReach+"; check that it runs, and its --advertise-peer-addr",
 					"router", p.addr, "cause", dial.Explain(err.Error()))
@@ -200,11 +196,14 @@ func (p *peer) send(ops []*relaypb.Op) ([]*relaypb.Result, error) {
 	for {
 		request.ChoicesVersion = p.choicesVersion()
 		request.WantsLease, request.InterestsVersion = p.leaseRequest()
+		request.Gap = p.unconfirmedGap()
 		sentAt := time.Now()
 		p.recordRequest()
 		response, err := p.client.Forward(ctx, request)
 		p.recordResponse(response)
 		if err == nil {
+			p.confirmGap(request.Gap)
+			p.acceptGap(response.Gap)
 			if request.WantsLease {
 				p.acceptLease(response.Lease, sentAt)
 			}
@@ -250,16 +249,16 @@ func (p *peer) markLagging() {
 	}
 }
 
-// discard drops the operations that are queued for an unreachable peer, and returns the number of published messages
-// among them.
-func (p *peer) discard() (messages int64) {
+// discard drops the operations that are queued for an unreachable peer.
+func (p *peer) discard() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, b := range p.queue {
-		messages += b.messages
+		for _, op := range b.ops {
+			p.drop(op)
+		}
 	}
 	p.queue, p.bytes = nil, 0
-	return messages
 }
 
 func (p *peer) isLagging() bool {

@@ -22,6 +22,8 @@ func (m *Mesh) Forward(ctx context.Context, r *relaypb.ForwardRequest) (*relaypb
 	if r.WantsLease && !p.isLagging() {
 		response.Lease = m.hub.interests.grant(p, r.InterestsVersion)
 	}
+	response.Gap = p.unconfirmedGap()
+	p.acceptGap(r.Gap)
 	p.receiving.Lock()
 	defer p.receiving.Unlock()
 	if r.Sequence <= p.received {

@@ -41,12 +41,27 @@ func (d Delivery) Payload() []byte { return d.message.op.Payload }
 // published.
 func (d Delivery) Key() []byte { return d.message.key }
 
+// Cause says why a subscriber is evicted.
+type Cause int
+
+const (
+	// TooSlow is the cause for a subscriber whose queue has grown too long.
+	TooSlow Cause = iota
+	// MissedMessages is the cause for a subscriber that messages of another router may not have reached.
+	MissedMessages
+	causes
+)
+
+func (c Cause) String() string {
+	return [causes]string{TooSlow: "it reads too slowly", MissedMessages: "messages from another router were lost"}[c]
+}
+
 // Subscriber holds the subscriptions and unsent messages of one connection. Only one goroutine
 // at a time may call its methods.
 type Subscriber struct {
 	hub     *Hub
 	owner   string
-	onEvict func()
+	onEvict func(Cause)
 	ready   chan struct{}
 
 	topics     [kinds]map[*topic]struct{}
@@ -58,9 +73,9 @@ type Subscriber struct {
 	closed     bool
 }
 
-// NewSubscriber returns a subscriber, which must be closed. If the subscriber falls too far behind, it gets no more
-// messages, and the callback is called once. The callback must not block.
-func (h *Hub) NewSubscriber(owner string, onEvict func()) *Subscriber {
+// NewSubscriber returns a subscriber, which must be closed. If the subscriber falls too far behind or misses a
+// message, it gets no more messages, and the callback is called once. The callback must not block.
+func (h *Hub) NewSubscriber(owner string, onEvict func(Cause)) *Subscriber {
 	s := &Subscriber{hub: h, owner: owner, onEvict: onEvict, ready: make(chan struct{}, 1)}
 	for kind := range s.topics {
 		s.topics[kind] = map[*topic]struct{}{}
@@ -209,7 +224,7 @@ func (s *Subscriber) push(d Delivery) bool {
 	full := s.queueBytes > maxQueueBytes
 	s.mu.Unlock()
 	if full {
-		s.evict()
+		s.evict(TooSlow)
 	}
 	signal(s.ready)
 	return !full
@@ -231,10 +246,10 @@ func (s *Subscriber) pop() {
 	}
 }
 
-func (s *Subscriber) evict() {
+func (s *Subscriber) evict(cause Cause) {
 	if s.closeQueue() {
-		s.hub.evicted.Add(1)
-		s.onEvict()
+		s.hub.evicted[cause].Add(1)
+		s.onEvict(cause)
 	}
 }
 

@@ -29,7 +29,7 @@ func (f family) subscribe(c *conn, w *wire.Writer, args [][]byte) {
 	if c.subscriber == nil {
 		mesh := c.server.config.Mesh
 		mesh.AwaitJoined()
-		c.subscriber = &subscriber{Subscriber: mesh.Hub().NewSubscriber(c.caller.Owner(), func() { go c.closeSlowSubscriber() })}
+		c.subscriber = &subscriber{Subscriber: mesh.Hub().NewSubscriber(c.caller.Owner(), func(cause pubsub.Cause) { go c.closeSubscriber(cause) })}
 	}
 	defer c.endListeningIfUnused()
 	if slices.ContainsFunc(args[1:], f.getsEvents) {
@@ -141,7 +141,7 @@ func (c *conn) recordSubscriptions() {
 
 func (a clientInfo) subscribed() bool { return a.channels+a.patterns+a.shardChannels > 0 }
 
-func (c *conn) closeSlowSubscriber() {
-	c.server.config.Log.Warn("disconnected a subscriber that reads too slowly", "client", c.net.RemoteAddr(), "user", c.caller.Name())
+func (c *conn) closeSubscriber(cause pubsub.Cause) {
+	c.server.config.Log.Warn("disconnected a subscriber", "cause", cause, "client", c.net.RemoteAddr(), "user", c.caller.Name())
 	_ = c.net.Close()
 }
