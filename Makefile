@@ -68,8 +68,8 @@ WRITE_CHECKSUMS := cd dist && sha256sum -- *miru* >SHA256SUMS && cat SHA256SUMS
 # The Debian 12 that `make package-test` copies for each machine; made if it is missing.
 DEBIAN_ROOT ?= .cache/bookworm
 
-# Releases 0.1 to 1.0.0-rc.3: their interfaces keep working (docs/internals/levels.md).
-RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c 30b5da0fe72db6fc69d86b43220f2826bd91c82c e6c42c6090307ee53cdda4a1b1d8b4ce30877e48 545e38ff431f6228f764f972fdd02626fa9b5a9a 0e64c53f1aab5b921d824097c9d5f3de90ffcac3 e8b9238f3313d4104adbde77426aa0ac74a35514
+# Releases 0.1 to 1.0.0-rc.4: their interfaces keep working (docs/internals/levels.md).
+RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c 30b5da0fe72db6fc69d86b43220f2826bd91c82c e6c42c6090307ee53cdda4a1b1d8b4ce30877e48 545e38ff431f6228f764f972fdd02626fa9b5a9a 0e64c53f1aab5b921d824097c9d5f3de90ffcac3 e8b9238f3313d4104adbde77426aa0ac74a35514 1528fa318c3d93f8dca544f12710f09ecb71eb27
 # The commits that `make two-releases` upgrades from, and the tests that it runs.
 BEFORE   ?= $(RELEASED)
 UPGRADES ?= TwoReleases
