@@ -79,8 +79,8 @@ type KVClient interface {
 	// Compares, reads and writes keys in one step. Needs feature level 3, and level 6 unless all
 	// keys have one {tag}.
 	Txn(ctx context.Context, in *TxnRequest, opts ...grpc.CallOption) (*TxnResponse, error)
-	// Keys in ascending (or descending) byte order over the whole store. Each
-	// shard's part of a page is one linearizable snapshot.
+	// Keys in ascending (or descending) byte order over the whole store, as they are at one
+	// moment during the call.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
 	// Removes the keys of a range in bounded steps, and reports each step.
 	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteRangeResponse], error)
@@ -522,8 +522,8 @@ type KVServer interface {
 	// Compares, reads and writes keys in one step. Needs feature level 3, and level 6 unless all
 	// keys have one {tag}.
 	Txn(context.Context, *TxnRequest) (*TxnResponse, error)
-	// Keys in ascending (or descending) byte order over the whole store. Each
-	// shard's part of a page is one linearizable snapshot.
+	// Keys in ascending (or descending) byte order over the whole store, as they are at one
+	// moment during the call.
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error
 	// Removes the keys of a range in bounded steps, and reports each step.
 	DeleteRange(*DeleteRangeRequest, grpc.ServerStreamingServer[DeleteRangeResponse]) error
