@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 
@@ -92,16 +93,35 @@ type Outcome struct {
 }
 
 // BatchWrite applies the given writes, and returns one outcome for each. Writes to the same shard are sent together
-// and applied in order. The batch is not atomic.
+// and applied in order. The batch is not atomic: if a write fails, the error is [ErrPartial], and the outcomes say which
+// writes took effect. A condition that does not hold is no error.
 func (c *Client) BatchWrite(ctx context.Context, ops ...Op) ([]Outcome, error) {
 	outcomes, _, err := c.batch(ctx, ops, false)
-	return outcomes, err
+	if err != nil {
+		return nil, err
+	}
+	return outcomes, batchError(outcomes)
 }
 
-// Atomically applies all the given writes or none. If a condition or an increment fails, the result "applied" is
-// false, and the outcomes say why. The keys may be in different shards, as in a [Txn].
+// batchError returns [ErrPartial] if a write of a batch has failed.
+func batchError(outcomes []Outcome) error {
+	for i, o := range outcomes {
+		if e, ok := errors.AsType[*Error](o.Err); ok {
+			return partial(e, "write %d of the batch has failed, and the outcomes say which others took effect", i)
+		}
+	}
+	return nil
+}
+
+// Atomically applies all the given writes or none. The keys may be in different shards, as in a [Txn]. If a condition
+// does not hold, the result "applied" is false. If a write is refused, such as an increment of a text, that is the
+// error. In both cases the outcomes say which write it was.
 func (c *Client) Atomically(ctx context.Context, ops ...Op) (outcomes []Outcome, applied bool, err error) {
-	return c.batch(ctx, ops, true)
+	outcomes, applied, err = c.batch(ctx, ops, true)
+	for _, o := range outcomes {
+		err = cmp.Or(err, o.Err)
+	}
+	return outcomes, applied, err
 }
 
 // batch sends a batch of writes. Unless the batch is atomic, it then retries the temporarily refused writes until the

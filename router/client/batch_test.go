@@ -61,7 +61,7 @@ func TestUnknownOutcomeOfBatchStaysUnknown(t *testing.T) {
 				return f.refuseOne(r, "b", kvpb.Detail(reason, "as the test says")), true
 			})
 			got, err := c.BatchWrite(t.Context(), puts("a", "b", "c")...)
-			if err != nil || got[0].Err != nil || !got[2].Applied || !errors.Is(got[1].Err, want) {
+			if !errors.Is(err, client.ErrPartial) || got[0].Err != nil || !got[2].Applied || !errors.Is(got[1].Err, want) {
 				t.Errorf("%v: %v, %v, want %v", reason, got, err, want)
 			}
 		}
@@ -112,7 +112,7 @@ func TestABatchWaitsForABusyShardUntilItsDeadline(t *testing.T) {
 			return f.refuseOne(r, "b", kvpb.Detail(kvpb.Reason_REASON_BUSY, "as the test says")), true
 		})
 		got, err := c.BatchWrite(context.Background(), puts("a", "b")...)
-		if err != nil || got[0].Err != nil || !errors.Is(got[1].Err, client.ErrRefused) {
+		if !errors.Is(err, client.ErrPartial) || errors.Is(err, client.ErrRefused) || got[0].Err != nil || !errors.Is(got[1].Err, client.ErrRefused) {
 			t.Fatal(got, err)
 		}
 	})

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -59,8 +58,8 @@ type Options struct {
 	// keys of database 0, as a Redis client does. If it is false, the client sees keys as they are stored, with the
 	// prefix of their namespace and database.
 	PlainKeys bool
-	// Log receives one message with the cause of each outage. It also gets one warning for each kind of call that is
-	// probably a mistake, such as TTL(0). If it is nil, nothing is logged.
+	// Log receives one message with the cause of each outage. It also gets one warning of a condition on version 0.
+	// If it is nil, nothing is logged.
 	Log *slog.Logger
 }
 
@@ -103,16 +102,13 @@ type Client struct {
 	window  *budget.Window   // limits the bytes of large writes in flight
 	session *session.Session // lets shards recognize retried writes; nil if Options.NoSession is set
 	next    atomic.Uint64    // spreads calls over the routers
-	warned  sync.Map         // the warnings that were logged
 	hotKeys hotKeys          // makes calls of Transact take turns if they conflict on a key
 	closed  atomic.Bool
 	// selection is the namespace and database chosen in the Options. If none was chosen, it is nil, and the client
 	// sees full keys, including their namespace and database prefix.
 	selection *selection
-	// metCollection is set once a scan has found a collection. All later scans then send the option WithTypes, which
-	// they need to return collections. Old routers refuse that option, but the existence of a collection proves that
-	// all routers are new enough.
-	metCollection atomic.Bool
+
+	warnedOfVersion0 atomic.Bool
 }
 
 const maxRouters = 32

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -23,8 +24,8 @@ const (
 	TypeSortedSet
 	TypeList
 	TypeStream
-	// TypeBitmap is a string that Redis commands have extended beyond 4 MiB. [Client.Append] and [Client.SetRange] work
-	// on it, and all other calls treat it as a collection.
+	// TypeBitmap is a long string, one of over 4 MiB. [Client.Get], [Client.Append] and [Client.SetRange] work on it,
+	// but scans, watches and a [Txn] treat it as a collection.
 	TypeBitmap
 )
 
@@ -42,8 +43,8 @@ var (
 	ErrChanged = errors.New("the collection has changed")
 )
 
-// WithTypes lets a get succeed on a key that holds a collection. The returned record then has a Type and no value.
-// Without this option or [OmitValue], such a get fails with [ErrWrongType].
+// WithTypes lets a get succeed on a key that holds a collection. The returned record then has a Type and no value,
+// also for a long string. Without this option or [OmitValue], a get of a collection fails with [ErrWrongType].
 func WithTypes() ReadOption { return func(o *readOptions) { o.withTypes = true } }
 
 // Piece holds consecutive elements of a collection. It is limited to 2,048 elements and about 1 MiB.
@@ -203,7 +204,7 @@ type LoadOp struct {
 
 // BatchLoad writes chunks of many collections in one call, each as [Client.Load] would. It takes up to 1,024 keys and
 // 8 MiB, and returns one outcome for each key. It is not atomic, writes the chunks in any order, and does not retry a
-// chunk that has failed. A router that is too old for this call answers UNIMPLEMENTED.
+// chunk that has failed: the error is then [ErrPartial]. A router that is too old for this call answers UNIMPLEMENTED.
 func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
 	request, err := c.batchLoadRequest(loads)
 	if err != nil {
@@ -217,7 +218,8 @@ func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, err
 	if err != nil {
 		return nil, err
 	}
-	return outcomesOfLoads(got, len(loads))
+	outcomes, err := outcomesOfLoads(got, len(loads))
+	return outcomes, cmp.Or(err, batchError(outcomes))
 }
 
 func (c *Client) batchLoadRequest(loads []LoadOp) (*kvpb.BatchLoadRequest, error) {
@@ -250,6 +252,9 @@ func (c *Client) loadRequest(load LoadOp) (*kvpb.LoadRequest, error) {
 	o, p := gather(load.Options), load.Piece
 	if o.when != 0 {
 		o.refusal = refuseOnlyWhen
+	}
+	if o.previous {
+		o.refusal = refusePrevious
 	}
 	if err := c.checkMistakes(o.mistakes); err != nil {
 		return nil, err

@@ -16,16 +16,21 @@ import (
 //
 // Use [Client.Dump] to read a large collection in parts.
 func (c *Client) GetCollection(ctx context.Context, key []byte) (whole Piece, found bool, err error) {
-	deadline, bounded := ctx.Deadline()
-	if !bounded {
-		deadline = time.Now().Add(c.options.Timeout)
-	}
+	deadline := c.deadlineOf(ctx)
 	for attempt := 0; ; attempt++ {
 		whole, err = c.joinPieces(ctx, key)
 		if !errors.Is(err, ErrChanged) || !backOff(ctx, attempt, deadline) {
 			return whole, whole.Last, err
 		}
 	}
+}
+
+// deadlineOf returns the time after which a read in pieces does not start over.
+func (c *Client) deadlineOf(ctx context.Context) time.Time {
+	if deadline, bounded := ctx.Deadline(); bounded {
+		return deadline
+	}
+	return time.Now().Add(c.options.Timeout)
 }
 
 func (c *Client) joinPieces(ctx context.Context, key []byte) (Piece, error) {

@@ -43,14 +43,14 @@ func (c *Client) DeleteFrom(ctx context.Context, start []byte, progress func(del
 
 // DeleteRange is like [Client.DeletePrefix], but deletes the keys within the bounds of a [Range].
 //
-// Deprecated: It ignores r.Limit, and empty bounds select all keys. Use [Client.DeletePrefix], [Client.DeleteBetween]
-// or [Client.DeleteFrom].
+// Deprecated: Use [Client.DeletePrefix], [Client.DeleteBetween] or [Client.DeleteFrom]. DeleteRange refuses a Range
+// without bounds, and one with After, Limit or Cut.
 func (c *Client) DeleteRange(ctx context.Context, r Range, progress func(deleted uint64)) (deleted uint64, err error) {
-	if len(r.After) > 0 {
-		return 0, invalid("DeleteRange takes no After: use DeleteBetween or DeleteFrom")
+	if len(r.After) > 0 || r.Limit > 0 || r.Cut != nil {
+		return 0, invalid("DeleteRange takes no After, Limit or Cut: use DeleteBetween, or for a limit the DeleteRange of a transaction")
 	}
-	if r.Limit > 0 {
-		c.warn(warnLimit)
+	if len(r.Start)+len(r.End)+len(r.Prefix) == 0 {
+		return 0, emptyBound()
 	}
 	return c.deleteRange(ctx, &kvpb.DeleteRangeRequest{Start: r.Start, End: r.End, Prefix: r.Prefix}, progress)
 }

@@ -9,7 +9,7 @@
 // delay. Given a comma-separated list of routers, the client balances calls over the reachable ones. An address may
 // be that of a TCP load balancer. Of a host name's addresses, each connection uses a random one.
 //
-// [Client.Scan] does not read one state. To read a range as it was at one moment, take a [Snapshot]. To write depending
+// [Client.Scan] reads one state of a range. To make several reads of one state, take a [Snapshot]. To write depending
 // on a range, scan it with the [Tx] of [Client.Transact].
 //
 // Writes are sent in a session. If a broken connection or a leader change leaves the outcome of a write unknown, the
@@ -53,7 +53,8 @@ package client
 //	Watch; whole commits; its connections           watch.go; watch_commits.go; watch_stream.go
 //	how many large writes are in flight             largewrites.go
 //	spans                                           tracing.go
-//	warnings and errors about options               mistakes.go
+//	refusals of options                             mistakes.go
 //	the namespace and the database                  selection.go
 //	collections                                     collection.go, collection_read.go
+//	strings of over 4 MiB                           longstring.go
 //	replacing a token                               token.go

@@ -24,6 +24,11 @@ var (
 // matches [ErrRefused]. It is safe to repeat the call, after [Error.RetryAfter] or another pause.
 var ErrTemporary = errors.New("temporarily refused")
 
+// ErrPartial means that some operations of a batch or [Txn] have failed, and others may have taken effect. The call
+// also returns the outcome of each. Such an error matches [ErrUnknown] or [ErrFault] too, so do not repeat the call as
+// a whole.
+var ErrPartial = errors.New("partly failed")
+
 // Error describes a failed call. docs/reference/errors.md lists the reasons.
 type Error struct {
 	Kind    kvpb.Kind
@@ -40,7 +45,7 @@ type Error struct {
 	nowMs uint64 // the store's time; set if the reason is CLOCK_SKEW or SESSION_EXPIRED
 	cause error  // the underlying error, such as context.Canceled
 
-	also error // ErrConflict or ErrConditionFailed, if a refusal matches that too
+	also error // ErrConflict, ErrConditionFailed or ErrPartial, if the error matches that too
 
 	tokenReplaced bool // set if the authentication token was refused, and a retry would send a new one
 }
@@ -51,8 +56,11 @@ func (e *Error) Error() string {
 }
 
 // Is lets errors.Is match e against ErrRefused, ErrUnknown, ErrFault, ErrTemporary, ErrHistoryGone, ErrCutLost,
-// ErrWrongType, ErrConflict and ErrConditionFailed.
+// ErrWrongType, ErrConflict, ErrConditionFailed and ErrPartial.
 func (e *Error) Is(target error) bool {
+	if target == ErrPartial {
+		return e.also == ErrPartial //nolint:errorlint // the field holds the sentinel itself
+	}
 	switch e.Kind {
 	case kvpb.Kind_KIND_REFUSED:
 		return target == ErrRefused || (target == ErrTemporary && e.mayPass()) || (target == ErrWrongType && e.WrongType) ||
@@ -90,6 +98,18 @@ func failure(cause error, r kvpb.Reason, format string, args ...any) *Error {
 
 func invalid(message string) *Error {
 	return failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "%s", message)
+}
+
+// partial returns the error of a call in which one operation has failed with the cause, while others may have taken
+// effect. It is no refusal, which would say that nothing was written.
+func partial(cause *Error, format string, args ...any) *Error {
+	e := *cause
+	e.Message = fmt.Sprintf(format, args...) + ": " + cause.Message
+	e.also = ErrPartial
+	if e.Kind == kvpb.Kind_KIND_REFUSED {
+		e.Kind = kvpb.Kind_KIND_UNKNOWN
+	}
+	return &e
 }
 
 func conditionFailed(message string) *Error {

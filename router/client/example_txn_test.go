@@ -30,8 +30,6 @@ func ExampleClient_Txn() {
 		switch {
 		case err != nil:
 			log.Fatal(err)
-		case result.Err() != nil:
-			log.Fatal(result.Err())
 		case result.Succeeded:
 			fmt.Println(name, "starts run", result.Outcomes[1].Write.Sum)
 		default:

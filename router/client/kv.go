@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -21,8 +20,8 @@ type Record struct {
 	Version uint64
 	// Expiry is when the record expires; zero if never.
 	Expiry time.Time
-	// ValueOmitted is set if the value was left out of the response. For example, the router omits the value of
-	// [Write.Previous] if the response would be too large, or if the router is short of memory.
+	// ValueOmitted is set if the value was left out of the response. For example, [Write.Previous] has no value if
+	// the response would be too large, if the router is short of memory, or if the key holds a collection.
 	ValueOmitted bool
 	// Type is the type of the key's value. For a collection, Value is nil, and [Client.GetCollection] reads the
 	// elements.
@@ -94,11 +93,23 @@ func OmitValue() ReadOption { return func(o *readOptions) { o.omitValue = true }
 func OneMoment() ReadOption { return func(o *readOptions) { o.oneMoment = true } }
 
 // Get reads a key. Unless Stale is given, it sees every write acknowledged before the call.
+//
+// It reads a long string ([TypeBitmap]) in pieces of one version, and returns it as a [TypeString]. If the key is
+// written meanwhile, the call starts over, and at the deadline fails with [ErrChanged]. A [Snapshot] never does.
 func (c *Client) Get(ctx context.Context, key []byte, options ...ReadOption) (record Record, found bool, err error) {
 	var o readOptions
 	for _, option := range options {
 		option(&o)
 	}
+	record, found, err = c.get(ctx, key, o)
+	if !isLongString(err) {
+		return record, found, err
+	}
+	return c.getLongString(ctx, key, o)
+}
+
+// get makes one request.
+func (c *Client) get(ctx context.Context, key []byte, o readOptions) (record Record, found bool, err error) {
 	answer, err := c.do(ctx, &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{
 		Key: bytes.Clone(key), Stale: o.stale, OmitValue: o.omitValue, WithTypes: o.withTypes,
 	}}}, false)
@@ -119,15 +130,12 @@ const batchWidth = 256
 // BatchGet returns one answer per key, in order. Each read is linearizable, but the reads form a consistent snapshot
 // only with the option [OneMoment].
 //
-// By default, a key that holds a collection gets the error [ErrWrongType]. With [WithTypes], or if the client has
-// selected a namespace or a database, it instead gets a record with its [Record.Type] and a nil Value.
+// Without [WithTypes], a key that holds a collection gets the error [ErrWrongType]. So does a long string with
+// [OneMoment].
 func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOption) []Answer {
 	var o readOptions
 	for _, option := range options {
 		option(&o)
-	}
-	if c.selection != nil {
-		options = append(slices.Clip(options), WithTypes())
 	}
 	if o.oneMoment && len(keys) > 0 {
 		return c.getAtOneMoment(ctx, keys, options)
@@ -163,7 +171,7 @@ func (c *Client) getAtOneMoment(ctx context.Context, keys [][]byte, options []Re
 	for i, key := range keys {
 		gets[i] = GetOp(key, options...)
 	}
-	result, err := c.Txn(ctx, Txn{Then: gets})
+	result, err := c.runTxn(ctx, Txn{Then: gets})
 	for _, got := range result.Outcomes {
 		if !errors.Is(got.Err, ErrWrongType) {
 			err = cmp.Or(err, got.Err)
@@ -186,6 +194,7 @@ func previous(r *kvpb.Record) *Record {
 		return nil
 	}
 	record := recordOf(r)
+	record.ValueOmitted = record.ValueOmitted || record.Type != TypeString
 	return &record
 }
 

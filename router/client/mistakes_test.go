@@ -36,20 +36,14 @@ func TestTheZeroTimeMeansNoExpiry(t *testing.T) {
 	})
 }
 
-func TestProbableMistakesAreLoggedOnce(t *testing.T) {
+func TestAConditionOnVersionZeroIsLoggedOnce(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		ctx, k := t.Context(), []byte("k")
 		for i, c := range []struct {
 			warning string
 			call    func(*client.Client)
 		}{
-			{"", func(c *client.Client) { c.Put(ctx, k, k, client.TTL(-time.Second), client.IfAbsent()) }},
-			{"", func(c *client.Client) { c.Expire(ctx, k, client.TTL(time.Second), client.OnlyWhen(client.WhenAny)) }},
-			{"a TTL of 0", func(c *client.Client) { c.Put(ctx, k, k, client.TTL(0)) }},
-			{"a TTL of 0", func(c *client.Client) { c.BatchWrite(ctx, client.ExpireOp(k, client.TTL(time.Until(time.Time{})))) }},
-			{"a TTL of 0", func(c *client.Client) { c.Txn(ctx, client.Txn{Else: []client.Op{client.PutOp(k, k, client.TTL(0))}}) }},
-			{"change an expiry", func(c *client.Client) { c.Delete(ctx, k, client.TTL(time.Second)) }},
-			{"ReturnPrevious", func(c *client.Client) { c.Append(ctx, k, k, client.ReturnPrevious()) }},
+			{"", func(c *client.Client) { c.Put(ctx, k, k, client.IfVersion(1)) }},
 			{"use IfAbsent", func(c *client.Client) { c.Delete(ctx, k, client.IfVersion(0)) }},
 			{"use IfAbsent", func(c *client.Client) { c.BatchWrite(ctx, client.PutOp(k, k, client.IfVersion(0))) }},
 			{"use IfAbsent", func(c *client.Client) {
@@ -89,7 +83,7 @@ func TestVersionZeroIsAFailedCondition(t *testing.T) {
 	})
 }
 
-func TestAWriteThatWouldIgnoreAConditionOrTTLIsRefused(t *testing.T) {
+func TestAWriteThatCannotObeyAnOptionIsRefused(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		ctx, k := t.Context(), []byte("k")
 		kv := open(t, client.Options{}, start(t, newData()))
@@ -105,6 +99,13 @@ func TestAWriteThatWouldIgnoreAConditionOrTTLIsRefused(t *testing.T) {
 		refused(kv.BatchWrite(ctx, client.IncrementOp(k, 1, client.TTL(time.Second))))
 		refused(kv.Txn(ctx, client.Txn{Else: []client.Op{client.IncrementOp(k, 1, client.TTL(time.Second))}}))
 		refused(kv.Load(ctx, k, client.Piece{}, client.IfVersion(1), client.IfAbsent()))
+		refused(kv.Put(ctx, k, k, client.TTL(0)))
+		refused(kv.Put(ctx, k, k, client.TTL(-1)))
+		refused(kv.BatchWrite(ctx, client.ExpireOp(k, client.TTL(time.Until(time.Time{})))))
+		refused(kv.Txn(ctx, client.Txn{Else: []client.Op{client.PutOp(k, k, client.TTL(0))}}))
+		refused(kv.Delete(ctx, k, client.TTL(time.Second)))
+		refused(kv.Append(ctx, k, k, client.Never()))
+		refused(kv.Append(ctx, k, k, client.ReturnPrevious()))
 		if put, err := kv.Put(ctx, k, k, client.IfAbsent(), client.IfAbsent()); err != nil || !put.Applied {
 			t.Errorf("the same condition twice: %+v, %v", put, err)
 		}
@@ -150,19 +151,7 @@ func TestATxCannotBeUsedAfterItsFunction(t *testing.T) {
 	})
 }
 
-func TestDeleteRangeWarnsOfALimit(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		var log strings.Builder
-		kv := open(t, client.Options{Log: slog.New(slog.NewTextHandler(&log, nil))}, start(t, newData()))
-		deleted, err := kv.DeleteRange(t.Context(), client.Range{Limit: 1}, nil)
-		kv.Close()
-		if deleted != 3 || err != nil || !strings.Contains(log.String(), "ignores Limit") {
-			t.Errorf("deleted %d, %v; logged %q", deleted, err, &log)
-		}
-	})
-}
-
-func TestAnEmptyBoundDeletesNothing(t *testing.T) {
+func TestAnEmptyBoundOrALimitDeletesNothing(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := start(t, newData())
 		c := open(t, client.Options{}, f)
@@ -176,5 +165,7 @@ func TestAnEmptyBoundDeletesNothing(t *testing.T) {
 		refused(c.DeleteBetween(t.Context(), []byte("a"), nil, nil))
 		refused(c.DeleteBetween(t.Context(), nil, []byte("a"), nil))
 		refused(c.DeleteFrom(t.Context(), nil, nil))
+		refused(c.DeleteRange(t.Context(), client.Range{}, nil))
+		refused(c.DeleteRange(t.Context(), client.Range{Prefix: []byte("a"), Limit: 10}, nil))
 	})
 }

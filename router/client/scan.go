@@ -24,9 +24,8 @@ type Range struct {
 	Reverse bool
 	// KeysOnly leaves the values out.
 	KeysOnly bool
-	// WithTypes saves one retry if the range holds collections. Without it, the first collection makes the client
-	// repeat its request. The results are the same: a collection is yielded with its Type and a nil Value. Old
-	// routers refuse the option.
+	// WithTypes yields a collection or a long string with its Type and a nil Value. Without this, KeysOnly or
+	// WithPieces, the scan fails at such a key with [ErrWrongType].
 	WithTypes bool
 	// WithPieces makes the scan return the elements of small collections in [Record.Piece]. That field stays nil if
 	// the collection is larger than about 4 KiB, if [Client.Load] is still writing it, or if the cluster is too old
@@ -34,19 +33,26 @@ type Range struct {
 	WithPieces bool
 	// WithSizes makes the scan set [Record.Size]. It cannot be combined with Cut, and needs routers that know it.
 	WithSizes bool
-	// StaleBy, if not zero, lets any replica serve the scan, from data that is at most this old (see [Stale]).
+	// Loose gives up the one state of a scan, which may then show a part of a transaction. In return it outlives the
+	// failure of a store, and may take any time. A key that exists throughout is still yielded exactly once.
+	Loose bool
+	// StaleBy, if not zero, lets any replica serve the scan, from data that is at most this old (see [Stale]). It
+	// implies Loose.
 	StaleBy time.Duration
 	// Cut, if set, is the token of a consistent snapshot to read from (see [Client.CreateCut]). The scan fails with
 	// [ErrCutLost] if that snapshot no longer exists. This field cannot be combined with StaleBy.
 	Cut []byte
 }
 
-// Scan yields the records of all shards in key order. A key that exists throughout the scan is yielded exactly once.
-// The records form a consistent snapshot only if [Range.Cut] is set, so a scan may see half of a transaction.
-// [Snapshot.Scan] and [Tx.Scan] do not. A collection is yielded with its [Record.Type] and no value.
+// needsValues reports whether the caller would take a record without a value for an empty string.
+func (r Range) needsValues() bool { return !r.KeysOnly && !r.WithTypes && !r.WithPieces }
+
+// Scan yields the records of all shards in key order. They show one state, which has every write that was acknowledged
+// before the loop began, and never a part of a transaction. A collection ends the scan, unless [Range.WithTypes] is set.
 //
-// If a router fails, the scan resumes on another. An error ends the iteration. ctx bounds the whole scan; without a
-// deadline, the scan runs as long as it makes progress.
+// If a router fails, the scan resumes on another. It fails with [ErrSnapshotLost] if a store with a part of its state
+// fails, or after an hour; a scan with [Range.Loose] does not. An error ends the iteration. ctx bounds the whole scan;
+// without a deadline, the scan runs as long as it makes progress.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	if r.Cut != nil {
 		return c.scanCut(ctx, r.simplified())
@@ -56,8 +62,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	})
 }
 
-// Count returns the number of records that [Client.Scan] yields. It reads every key, but no values. For the number at
-// one moment, use [Snapshot.Count].
+// Count returns the number of records that [Client.Scan] yields. It reads every key, but no values.
 func (c *Client) Count(ctx context.Context, r Range) (uint64, error) { return count(ctx, r, c.Scan) }
 
 func count(ctx context.Context, r Range, scan func(context.Context, Range) iter.Seq2[Record, error]) (n uint64, _ error) {
@@ -83,9 +88,10 @@ func (c *Client) scan(ctx context.Context, r Range, open openScan) iter.Seq2[Rec
 		span := startSpan(ctx, "scan")
 		defer span.end()
 		ctx := span.outgoing(ctx)
-		s := &scan{watchdog: c.watchdog(), open: open, request: &kvpb.ScanRequest{
+		s := &scan{watchdog: c.watchdog(), open: open, needsValues: r.needsValues(), request: &kvpb.ScanRequest{
 			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
-			WithTypes: r.WithTypes || r.WithPieces || c.metCollection.Load(), WithPieces: r.WithPieces, WithSizes: r.WithSizes,
+			WithTypes: true, WithPieces: r.WithPieces, WithSizes: r.WithSizes,
+			Loose: r.Loose,
 		}}
 		if r.StaleBy > 0 {
 			s.request.Stale = staleBy(r.StaleBy)
@@ -105,11 +111,6 @@ func (c *Client) scan(ctx context.Context, r Range, open openScan) iter.Seq2[Rec
 				attempt = 0
 			}
 			failed := s.attemptFailed(ctx, err)
-			if failed.WrongType && !s.request.WithTypes {
-				c.metCollection.Store(true)
-				s.request.WithTypes = true
-				continue
-			}
 			if !s.mayResume(ctx, failed, attempt) {
 				span.fail(failed)
 				yield(Record{}, failed)
@@ -123,9 +124,10 @@ func (c *Client) scan(ctx context.Context, r Range, open openScan) iter.Seq2[Rec
 type scan struct {
 	*watchdog
 
-	request *kvpb.ScanRequest
-	open    openScan
-	yielded uint64
+	request     *kvpb.ScanRequest
+	open        openScan
+	needsValues bool
+	yielded     uint64
 }
 
 // run reads records from one router until the scan is complete, an error occurs, or the callback returns false.
@@ -142,11 +144,21 @@ func (s *scan) run(ctx context.Context, router kvpb.KVClient, yield func(Record,
 		if err != nil {
 			return err
 		}
+		if len(message.State) > 0 {
+			s.request.State = message.State
+		}
 		for _, r := range message.Records {
+			if s.needsValues && Type(r.Type) != TypeString {
+				yield(Record{}, noValue(recordOf(r)))
+				return nil
+			}
 			done := s.skipPast(r.Key)
 			if !yield(withPiece(recordOf(r)), nil) || done {
 				return nil
 			}
+		}
+		if message.Complete {
+			return nil
 		}
 		// Restart the scan's timeout. Do this after yielding the records, so that the time spent in the caller's loop
 		// does not count.

@@ -112,6 +112,12 @@ func (s *Snapshot) get(ctx context.Context, keys [][]byte, o readOptions) ([]Ans
 		switch {
 		case d == nil:
 			answers[i] = Answer{Record: foundRecord(keys[i], a.GetValue()), Found: a.GetValue().GetFound()}
+		case isLongString(fromDetail(d)):
+			record, err := s.client.readLongString(ctx, keys[i], Source{Cut: s.token})
+			if err != nil {
+				return nil, err
+			}
+			answers[i] = Answer{Record: record, Found: true}
 		case d.Reason == kvpb.Reason_REASON_TOO_LARGE, d.Reason == kvpb.Reason_REASON_BUSY:
 			left, places = append(left, keys[i]), append(places, i)
 		default:

@@ -95,6 +95,8 @@ func (s *txScan) run() error {
 // so it raises the limit. If the cluster's records end before the caller's limit, the range has therefore ended.
 func (s *txScan) prepare() Range {
 	stored := s.request
+	stored.Loose = true     // the commit compares the range
+	stored.WithTypes = true // an own write may replace a collection
 	for _, k := range s.tx.view.within(s.bounds) {
 		if !k.written {
 			continue
@@ -123,6 +125,9 @@ func (s *txScan) merge(stored Record) error {
 	}
 	if err := s.advance(key, stored.Version); err != nil {
 		return err
+	}
+	if stored.Type != TypeString && s.request.needsValues() {
+		return s.tx.fail(noValue(stored))
 	}
 	return s.emit(stored)
 }

@@ -177,7 +177,7 @@ func TestARequiredConditionThatFailsIsNoConflict(t *testing.T) {
 	})
 }
 
-func TestTxnResultErrExplainsARollback(t *testing.T) {
+func TestARollbackIsAnError(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		kv := open(t, client.Options{}, start(t, newData()))
 		put := client.PutOp(hot, []byte("text"))
@@ -185,7 +185,7 @@ func TestTxnResultErrExplainsARollback(t *testing.T) {
 			"<nil>": client.GetOp(hot), "NOT_AN_INTEGER": client.IncrementOp(hot, 1), "condition of operation 1": client.PutOp(hot, nil, client.IfAbsent()),
 		} {
 			result, err := kv.Txn(t.Context(), client.Txn{Then: []client.Op{put, last}})
-			if err != nil || !strings.Contains(fmt.Sprint(result.Err()), want) {
+			if !strings.Contains(fmt.Sprint(err), want) || len(result.Outcomes) != 2 {
 				t.Errorf("got %v and %v, want %s", err, result.Err(), want)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -22,15 +23,15 @@ type Txn struct {
 
 // Comparison is one condition of a [Txn].
 type Comparison struct {
-	compare *kvpb.Compare
-	warning warning
+	compare  *kvpb.Compare
+	mistakes mistakes
 }
 
 // Compare tests a key with [IfAbsent], [IfPresent], [IfVersion] or [IfValue].
 func Compare(key []byte, condition WriteOption) Comparison {
 	var o writeOptions
 	condition(&o)
-	return Comparison{compare: &kvpb.Compare{Key: bytes.Clone(key), Condition: o.condition}, warning: o.warning}
+	return Comparison{compare: &kvpb.Compare{Key: bytes.Clone(key), Condition: o.condition}, mistakes: o.mistakes}
 }
 
 // CompareRange tests that a scan of r would yield exactly these keys and versions: none has changed or gone, and no
@@ -63,8 +64,8 @@ func GetOp(key []byte, options ...ReadOption) Op {
 	return Op{get: &kvpb.GetRequest{Key: bytes.Clone(key), Stale: o.stale, OmitValue: o.omitValue, WithTypes: o.withTypes}}
 }
 
-// TxnResult is the result of a [Txn]. Check [TxnResult.Err] first. If that is nil, the operations in Txn.Then took
-// effect if Succeeded is true, and otherwise those in Txn.Else.
+// TxnResult is the result of a [Txn]. Unless the call has failed, the operations in Txn.Then took effect if Succeeded
+// is true, and otherwise those in Txn.Else.
 type TxnResult struct {
 	// Succeeded says that all comparisons held.
 	Succeeded bool
@@ -78,7 +79,7 @@ type TxnResult struct {
 }
 
 // Err returns nil unless the transaction was rolled back. It is then the refusal of the write that has failed, or
-// [ErrConditionFailed] if that write was only not applied. A get that fails rolls nothing back: see [TxnOutcome].
+// [ErrConditionFailed] if that write was only not applied. [Client.Txn] returns it as its error.
 func (r TxnResult) Err() error {
 	if r.Applied || r.FailedOp >= len(r.Outcomes) {
 		return nil
@@ -100,17 +101,40 @@ type TxnOutcome struct {
 
 // Txn runs a transaction in one atomic step. The cluster must be at feature level 3 or higher.
 //
-// A nil error means only that the transaction ran. One of its writes may have rolled it back, so check
-// [TxnResult.Err] too.
+// A nil error means that every operation of one branch has succeeded. If a write rolls the transaction back, the error
+// is that write's refusal, or [ErrConditionFailed]. A get that fails, for example on a collection, rolls nothing back,
+// so in a branch with writes its error is [ErrPartial]. In these cases the result is set too.
 func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
+	result, err := c.runTxn(ctx, t)
+	if err = cmp.Or(err, result.Err()); err != nil {
+		return result, err
+	}
+	for i, o := range result.Outcomes {
+		failed, ok := errors.AsType[*Error](o.Err)
+		switch {
+		case ok && slices.ContainsFunc(t.branch(result.Succeeded), Op.isWrite):
+			return result, partial(failed, "the writes of the transaction took effect, but its operation %d, a get, has failed", i)
+		case ok:
+			return result, failed
+		}
+	}
+	return result, nil
+}
+
+func (t Txn) branch(succeeded bool) []Op {
+	if succeeded {
+		return t.Then
+	}
+	return t.Else
+}
+
+// runTxn is [Client.Txn], but leaves the failures of operations in the result.
+func (c *Client) runTxn(ctx context.Context, t Txn) (TxnResult, error) {
 	got, err := c.sendTxn(ctx, t, false)
 	if err != nil {
 		return TxnResult{}, err
 	}
-	branch := t.Else
-	if got.Succeeded {
-		branch = t.Then
-	}
+	branch := t.branch(got.Succeeded)
 	if len(got.Answers) != len(branch) {
 		return TxnResult{}, mismatchedTxn()
 	}
@@ -132,10 +156,14 @@ func (c *Client) sendTxn(ctx context.Context, t Txn, quiet bool) (*kvpb.TxnRespo
 	}
 	r := &kvpb.TxnRequest{ThenOps: txnOps(t.Then), ElseOps: txnOps(t.Else), Quiet: quiet}
 	for _, comparison := range t.If {
-		c.warn(comparison.warning)
+		if err := c.checkMistakes(comparison.mistakes); err != nil {
+			return nil, err
+		}
 		r.Compare = append(r.Compare, comparison.compare)
 	}
 	writes := slices.ContainsFunc(t.Then, Op.isWrite) || slices.ContainsFunc(t.Else, Op.isWrite)
+	// A get of a long string must stop the writes, which might otherwise delete what the caller has not received.
+	r.StopAtLimit = writes && !quiet
 	answer, err := c.do(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: r}}, writes)
 	if err != nil {
 		return nil, err

@@ -26,6 +26,9 @@ type Watch struct {
 	ResumeToken []byte
 	// KeysOnly leaves the values out.
 	KeysOnly bool
+	// WithTypes yields a write of a collection or a long string with its Type and a nil Value. Without this or
+	// KeysOnly, such a write ends the watch with [ErrWrongType].
+	WithTypes bool
 	// ReportOutages makes the watch also yield [EventInterrupted] and [EventCaughtUp]. Between these two events, the
 	// caller's view of the keys may be out of date.
 	ReportOutages bool
@@ -93,7 +96,7 @@ var ErrHistoryGone = errors.New("history gone")
 // Options.Log, and also yields an event if Watch.ReportOutages is set.
 //
 // The watch yields an error only if it cannot go on, and then ends. That error is the context's error,
-// [ErrHistoryGone], or a refusal such as PERMISSION_DENIED.
+// [ErrHistoryGone], [ErrWrongType] (see Watch.WithTypes), or a refusal such as PERMISSION_DENIED.
 //
 // The watch begins with the caller's loop, and reports every write after [EventReady]. To write first and read the
 // events later, use [Client.StartWatch]. To get whole transactions and every value, use [Client.WatchCommits].
@@ -129,6 +132,7 @@ type watcher struct {
 	// claim takes over the subscription of an established watch. It succeeds once, and only until the context ends.
 	claim func() bool
 
+	needsValues   bool // the caller would take a collection for an empty string
 	reportOutages bool
 	interrupted   time.Time // when the current outage began; zero if there is no outage
 	behind        bool      // true while the watch has yet to catch up after an outage, or after resuming from a token
@@ -148,7 +152,10 @@ func (c *Client) newWatcher(w Watch) *watcher {
 	request := proto.CloneOf(&kvpb.WatchRequest{
 		Key: w.Key, Prefix: w.Prefix, Start: w.Start, End: w.End, WithState: w.WithState, ResumeToken: w.ResumeToken, KeysOnly: w.KeysOnly,
 	})
-	return &watcher{client: c, request: request, since: time.Now(), reportOutages: w.ReportOutages, behind: len(w.ResumeToken) > 0}
+	return &watcher{
+		client: c, request: request, since: time.Now(), needsValues: !w.KeysOnly && !w.WithTypes, reportOutages: w.ReportOutages,
+		behind: len(w.ResumeToken) > 0,
+	}
 }
 
 // establish starts the watch ahead of the caller's loop, which must then call resume.
@@ -232,11 +239,25 @@ func (s *watcher) run(ctx context.Context, deliver func(*kvpb.WatchResponse) boo
 	s.subscription, s.first = nil, nil
 	defer subscription.close()
 	for ; err == nil; m, err = subscription.receive(ctx) {
+		if failed := s.checkValues(m); failed != nil {
+			s.yield(Event{}, failed)
+			return nil
+		}
 		if !deliver(m) || (len(m.ResumeToken) > 0 && !m.CatchingUp && !s.endOutage()) {
 			return nil
 		}
 	}
 	return err
+}
+
+// checkValues refuses a message with a record that has no value, unless the caller expects such records.
+func (s *watcher) checkValues(m *kvpb.WatchResponse) error {
+	for _, c := range m.Changes {
+		if s.needsValues && c.Kind == kvpb.ChangeKind_CHANGE_KIND_PUT && Type(c.Type) != TypeString {
+			return noValue(eventOf(c).Record)
+		}
+	}
+	return nil
 }
 
 // deliver yields the events of a message, and reports whether to go on.

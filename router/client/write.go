@@ -3,7 +3,6 @@ package client
 import (
 	"bytes"
 	"context"
-	"math"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -22,14 +21,12 @@ type writeOptions struct {
 	mistakes
 }
 
-// TTL makes the record expire after the given time, counted from when the write is applied. The minimum is 1 ms, so 0
-// does not mean "no expiry". Use [Never] for that.
+// TTL makes the record expire after the given time, counted from when the write is applied, and at least 1 ms. A write
+// with a TTL that is not positive is refused. For no expiry, use [Never].
 func TTL(d time.Duration) WriteOption {
 	return func(o *writeOptions) {
-		// Warn if the caller probably forgot to set the TTL. An unset duration is 0, and time.Until of an unset
-		// time.Time is math.MinInt64.
-		if d == 0 || d == math.MinInt64 {
-			o.warning = warnUnsetTTL
+		if d <= 0 {
+			o.refusal = refuseTTL
 		}
 		o.expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64(max(1, d.Milliseconds()))}}
 	}
@@ -98,7 +95,7 @@ func IfVersion(version uint64) WriteOption {
 	}
 	return func(o *writeOptions) {
 		condition(o)
-		o.warning = warnVersion0
+		o.version0 = true
 	}
 }
 
@@ -107,7 +104,7 @@ func IfValue(value []byte) WriteOption {
 	return when(&kvpb.Condition{Is: &kvpb.Condition_Value{Value: bytes.Clone(value)}})
 }
 
-// ReturnPrevious asks for the record that the write replaces.
+// ReturnPrevious asks for the record that a Put, Delete or Expire replaces. Any other write refuses it.
 func ReturnPrevious() WriteOption {
 	return func(o *writeOptions) { o.previous = true }
 }

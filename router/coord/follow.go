@@ -11,7 +11,7 @@ import (
 // behind to resume, it starts over with the current records. Unlike Client.Watch, this function keeps retrying if the
 // cluster is down at the start.
 func events(ctx context.Context, kv *client.Client, w client.Watch) iter.Seq2[client.Event, error] {
-	w.WithState = true
+	w.WithState, w.WithTypes = true, true
 	return func(yield func(client.Event, error) bool) {
 		for {
 			var failure error

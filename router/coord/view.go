@@ -63,7 +63,7 @@ func applyChange(values map[string][]byte, event client.Event) (changed bool) {
 	key := string(event.Key)
 	old, present := values[key]
 	switch {
-	case event.Kind != client.EventPut:
+	case event.Kind != client.EventPut, event.Type != client.TypeString:
 		delete(values, key)
 		return present
 	// Skip an event without its value. A watch omits a value only if the key has changed again, so a newer event will

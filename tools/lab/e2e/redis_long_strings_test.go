@@ -97,8 +97,8 @@ func TestEndToEndLongStringsAreImportedWatchedLimitedAndEvicted(t *testing.T) {
 	defer kv.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	events, err := kv.StartWatch(ctx, client.Watch{Key: []byte("k")})
-	commits, errOfCommits := kv.WatchCommits(ctx, client.Watch{Key: []byte("k")})
+	events, err := kv.StartWatch(ctx, client.Watch{Key: []byte("k"), WithTypes: true})
+	commits, errOfCommits := kv.WatchCommits(ctx, client.Watch{Key: []byte("k"), WithTypes: true})
 	if err != nil || errOfCommits != nil {
 		t.Fatal(err, errOfCommits)
 	}

@@ -117,7 +117,7 @@ func (c *cluster) writeLaterSamples(round string) {
 			Else: []client.Op{client.AppendOp(text, []byte("!")), client.IncrementOp(counter, 1, client.IfAbsent())},
 		}
 		for run := range 3 { // then, else, and else rolled back
-			if got, err := kv.Txn(c.t.Context(), txn); err != nil || got.Succeeded != (run == 0) || got.Applied != (run < 2) {
+			if got, err := kv.Txn(c.t.Context(), txn); (err == nil) != (run < 2) || got.Succeeded != (run == 0) || got.Applied != (run < 2) {
 				c.t.Fatalf("round %s, transaction %d: %+v, %v", round, run, got, err)
 			}
 		}

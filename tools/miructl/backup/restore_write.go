@@ -144,7 +144,11 @@ func To(kv *client.Client) DeltaSink { return cluster{kv} }
 type cluster struct{ *client.Client }
 
 func (c cluster) Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool) ([]client.Outcome, error) {
-	return c.BatchWrite(ctx, putOps(records, ifAbsent)...)
+	outcomes, err := c.BatchWrite(ctx, putOps(records, ifAbsent)...)
+	if errors.Is(err, client.ErrPartial) {
+		return outcomes, nil
+	}
+	return outcomes, err
 }
 
 func putOps(records []*kvpb.Record, ifAbsent bool) []client.Op {

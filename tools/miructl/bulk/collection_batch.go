@@ -85,6 +85,9 @@ func loadBatch(ctx context.Context, batch []WholeLoad) error {
 		}
 	}
 	outcomes, failed := batch[0].To.BatchLoad(ctx, ops...)
+	if errors.Is(failed, client.ErrPartial) {
+		failed = nil // each outcome has its own error
+	}
 	if isDenied(failed) {
 		return fmt.Errorf("write the %v %.80s and the keys of its batch: %w", batch[0].Piece.Type, kvtext.Escape(batch[0].Key), failed)
 	}

@@ -67,7 +67,8 @@ func newKVGet(e *env) *cobra.Command {
 		Use:   "get KEY",
 		Short: "Print the value or the elements of a key",
 		Long: `Print the value of a key, and a newline unless --raw is given. On a terminal,
-control characters are escaped unless --raw is given.
+control characters are escaped unless --raw is given. A string of over 4 MiB is
+read in pieces of one version, and printed whole.
 
 Of a hash, set, sorted set, list or stream, print one element per line, with tabs
 between its words, escaped as by kv scan. The type goes to standard error. With
@@ -81,6 +82,9 @@ Exit code 6: there is no such key.`,
 			}
 			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 				record, found, err := kv.Get(ctx, []byte(args[0]), client.WithTypes())
+				if record.Type == client.TypeBitmap {
+					record, found, err = kv.Get(ctx, []byte(args[0]))
+				}
 				if err != nil {
 					return err
 				}

@@ -37,7 +37,7 @@ Exit code 6: a comparison does not hold.`,
 			}
 			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 				result, err := kv.Txn(ctx, txn)
-				if err != nil {
+				if err != nil && result.Outcomes == nil {
 					return err
 				}
 				return e.showTxn(cmd, result)

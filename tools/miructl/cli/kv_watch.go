@@ -49,6 +49,7 @@ With --report-outages it also prints the lines "interrupted" and "caught_up".`,
 				}
 				w.Key = []byte(args[0])
 			}
+			w.WithTypes = true
 			w.Prefix, w.Start, w.End = []byte(prefix), []byte(start), []byte(end)
 			if w.ResumeToken, err = base64.RawURLEncoding.DecodeString(token); err != nil {
 				return exit.Misuse(errors.New("--resume-token is malformed: pass a token that -o json has printed, unchanged"))

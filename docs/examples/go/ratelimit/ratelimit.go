@@ -21,8 +21,6 @@ func allow(ctx context.Context, kv *client.Client, user string, limit int64, win
 	switch {
 	case err != nil:
 		return false, err
-	case result.Err() != nil:
-		return false, result.Err()
 	case result.Succeeded:
 		return true, nil
 	}

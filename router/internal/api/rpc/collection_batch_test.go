@@ -70,7 +70,7 @@ func TestEachLoadOfABatchHasItsOwnOutcome(t *testing.T) {
 			client.LoadOp{Key: []byte("kept"), Piece: livetest.HashPiece(0, 2, true), Options: options},
 			client.LoadOp{Key: []byte("gap"), Piece: livetest.HashPiece(1, 2, true)},
 		)
-		if err != nil || !got[0].Applied || got[1].Applied || got[1].Err != nil || !errors.Is(got[2].Err, client.ErrRefused) {
+		if !errors.Is(err, client.ErrPartial) || !got[0].Applied || got[1].Applied || got[1].Err != nil || !errors.Is(got[2].Err, client.ErrRefused) {
 			t.Fatalf("%+v, %v", got, err)
 		}
 		for key, fields := range map[string]int{"new": 2, "kept": 1} {

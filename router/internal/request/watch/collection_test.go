@@ -17,6 +17,7 @@ func TestAWatchNamesTheTypeAndTheCommandOfACollection(t *testing.T) {
 		h := livetest.Open(t, 2, router.Config{})
 		c := h.Client(t, client.Options{})
 		for _, watch := range []client.Watch{{Key: []byte("h"), WithState: true}, {WithState: true}} {
+			watch.WithTypes = true
 			livetest.MustLoad(t, c, "h", livetest.HashPiece(0, 1, true))
 			var got []string
 			for e, err := range c.Watch(livetest.Within(t, time.Minute), watch) {
