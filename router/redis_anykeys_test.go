@@ -83,11 +83,13 @@ func TestRedisCommandsNeedTagsBelowTheLevelOfTransactions(t *testing.T) {
 			{"multi; incr a; incr b; exec", "-CROSSSLOT"},
 			{"msetnx a 1 b 1 c 1 d 1", "-CROSSSLOT"},
 			{"rename a b", "-CROSSSLOT"},
-			{"exists a b c d", ":0"},
-			{"mset a 1 b 2 {a}c 3", "+OK"},
+			{"exists a b c d", "-CROSSSLOT"},
+			{"mset a 1 b 2 {a}c 3", "-CROSSSLOT"},
+			{"exists a {a}c", ":0"},
+			{"mset a 1 {a}c 3", "+OK"},
 			{"eval return(redis.call('exists','a','{a}c')) 0", ":2"},
 			{"multi; incr a; incr {a}c; exec", "*2\r\n:2\r\n:4"},
-			{"del a b {a}c", ":3"},
+			{"del a {a}c", ":2"},
 		} {
 			var got string
 			for command := range strings.SplitSeq(step.commands, "; ") {

@@ -22,7 +22,7 @@ func (e *Executor) startAtomic(c *Client, requests []Request) {
 	// If at most one request needs a store, no transaction is needed. That happens if the command's other keys were
 	// duplicates or invalid.
 	if len(txn.ThenOps) < 2 {
-		e.startPerKey(c, requests)
+		e.startOnly(c, requests)
 		return
 	}
 	x := e.newExecution(c, Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}})
@@ -55,31 +55,10 @@ func respondToEach(requests []Request, response *kvpb.Response, quiet bool) {
 	}
 }
 
-// noteNotAtomic records why a command such as MSET falls back to one request per key.
-//   - If the command was too large, it is counted in e.Oversized.
-//   - Otherwise the cluster's feature level allows no cross-shard transactions. Runner.Confine then keeps later
-//     commands from trying one for a while.
-func (e *Executor) noteNotAtomic(why transact.Refusal) {
-	if why == transact.TooLarge {
-		e.Oversized.Add(1)
-		return
-	}
-	e.config.Runner.Confine()
-}
-
-// startPerKey sends each request by itself. It blocks only if there are more than maxInFlight requests.
-func (e *Executor) startPerKey(c *Client, requests []Request) {
-	inFlight := make(chan struct{}, maxInFlight)
+// startOnly starts a command of which at most one request needs a store.
+func (e *Executor) startOnly(c *Client, requests []Request) {
 	for _, r := range requests {
-		if r.Known != nil {
-			r.Respond(r.Known)
-			continue
-		}
-		inFlight <- struct{}{}
-		e.config.Store.Start(c.Context, r.Request, func(response *kvpb.Response) {
-			<-inFlight
-			r.Respond(response)
-		})
+		e.Start(c, Command{Request: r})
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file runs the Txn of an EXEC that has met a limit of a store (X31).
+// This file runs the Txn of an EXEC, or of a command such as MSET, that has met a limit of a store (X31).
 //
 // Any GET or INCR may find a bitmap, so the router cannot foresee every limit. It asks the stores to refuse such a Txn
 // as a whole, which costs an ordinary EXEC nothing. The Txn then runs as a job, whose limits are higher. If it meets
@@ -46,6 +46,9 @@ func limitMetBy(a *kvpb.TxnAnswer) *kvpb.ErrorDetail {
 	}
 	return redislimit.Of(reply.Err()).Detail("%s", strings.TrimPrefix(reply.Err().Error(), "ERR "))
 }
+
+// runsEachOperation reports whether the command is a Txn that may use [execution.runEach] once it has met a limit.
+func (x *execution) runsEachOperation() bool { return x.exec || x.atomic != nil }
 
 // runEach runs a Txn in a job one operation at a time, because each then has the limits of a job.
 func (x *execution) runEach(tx *optimistic.Tx, txn *kvpb.TxnRequest) (*kvpb.Response, error) {

@@ -104,14 +104,12 @@ func (x *execution) start(withoutJob bool) {
 
 func (x *execution) run() {
 	switch x.strategy {
-	case queued, onlyQueued, editing:
+	case queued, onlyQueued, editing, confined:
 		x.enqueue()
 	case longRead:
 		x.handleResponse(x.readLong(x.request.GetGet().Key, x.request.GetGet().Op))
 	case located:
 		x.locate()
-	case perKey:
-		x.executor.startPerKey(x.client, x.atomic)
 	default:
 		x.send()
 	}
@@ -164,8 +162,8 @@ func (x *execution) handle(result transact.Result) {
 		return
 	}
 	x.strategy = next
-	if next == perKey {
-		x.executor.noteNotAtomic(why)
+	if x.atomic != nil && why == transact.TooLarge && next == onlyQueued {
+		x.executor.Oversized.Add(1)
 	}
 	if next == queued && !x.client.Caller.LimitsStorage() {
 		x.run()
@@ -181,7 +179,7 @@ func (x *execution) mayUse(next strategy) bool {
 	case direct:
 		return time.Until(x.deadline) > x.executor.config.Store.Timeout()/minTimeLeftShare
 	case onlyQueued:
-		return !x.noMoreJobs && (x.strategy == onlyQueued || x.exec)
+		return !x.noMoreJobs && (x.strategy == onlyQueued || x.runsEachOperation())
 	case queued:
 		return !x.noMoreJobs && x.request.GetGet() == nil
 	case longRead:
@@ -193,7 +191,7 @@ func (x *execution) mayUse(next strategy) bool {
 		return x.edits.repeated && !x.noMoreJobs
 	case persistent:
 		return !x.exceedsStore
-	case perKey:
+	case confined:
 		return x.atomic != nil
 	default:
 		return false

@@ -10,19 +10,15 @@ type Strategy = strategy
 
 const (
 	Direct, Queued, OnlyQueued, Persistent, Editing = direct, queued, onlyQueued, persistent, editing
-	PerKey, Joined, Chained, PerCommand             = perKey, joined, chained, perCommand
+	Confined, Joined, Chained, PerCommand           = confined, joined, chained, perCommand
 	LongRead, Located                               = longRead, located
 	StrategyCount                                   = strategyCount
 )
 
 // StartWith starts a request with the given strategy.
 func (e *Executor) StartWith(s Strategy, c *Client, r *kvpb.Request, respond func(*kvpb.Response)) {
-	request := Request{Request: r, Respond: respond}
-	x := e.newExecution(c, request)
+	x := e.newExecution(c, Request{Request: r, Respond: respond})
 	x.strategy, x.anyKeys = s, r.GetTxn() != nil
 	x.mayReadMuch = x.anyKeys && !write.TxnWrites(r.GetTxn())
-	if s == perKey {
-		x.atomic = []Request{request}
-	}
 	x.run()
 }

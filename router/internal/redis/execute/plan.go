@@ -1,6 +1,7 @@
 package execute
 
 import (
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -8,18 +9,19 @@ import (
 // The functions in this file decide whether a command such as MSET is atomic, and how an EXEC runs. A connection
 // calls them before it builds the Command.
 
-// CanBeAtomic reports whether a command with several keys, such as MSET, can run as one transaction. If so, the
-// caller puts its requests in Command.Atomic. Otherwise the caller starts one Command for each key. "fits" says
-// whether the router's memory can hold all the requests.
-func (e *Executor) CanBeAtomic(keys int, fits bool) bool {
+// IsAtomic reports whether a command such as MSET runs as one transaction. If so, the caller puts its requests in
+// Command.Atomic. Otherwise the caller starts one Command for each key. The error refuses a command with more keys than
+// a transaction holds.
+func (e *Executor) IsAtomic(name string, keys int) (bool, error) {
 	switch {
-	case keys < 2, e.config.PerKey, e.config.Runner.Confined():
-		return false
-	case keys > optimistic.MaxWideKeys, !fits:
+	case keys < 2, e.config.PerKey:
+		return false, nil
+	case keys > optimistic.MaxWideKeys:
 		e.Oversized.Add(1)
-		return false
+		return false, redislimit.Request.Errorf("ERR '%s' has %d keys, and a command is atomic up to %d; nothing was done: "+
+			"use fewer keys at once, or start the router with --redis-multi-key=per-key", name, keys, optimistic.MaxWideKeys)
 	}
-	return true
+	return true, nil
 }
 
 // MaxTxnBytes is the size of requests that one Txn holds with their framing.

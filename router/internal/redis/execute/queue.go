@@ -113,11 +113,11 @@ func (x *execution) enqueue() {
 
 func (x *execution) runIn(tx *optimistic.Tx) (*kvpb.Response, error) {
 	txn := x.request.GetTxn()
-	if (x.mayReadMuch && txn != nil) || (x.exec && x.exceedsStore) {
+	if (x.mayReadMuch && txn != nil) || (x.runsEachOperation() && x.exceedsStore) {
 		return x.runEach(tx, txn)
 	}
 	response, err := tx.Do(x.request)
-	if x.exec && response.GetError().GetReason() == kvpb.Reason_REASON_TOO_LARGE {
+	if x.runsEachOperation() && response.GetError().GetReason() == kvpb.Reason_REASON_TOO_LARGE {
 		return x.runEach(tx, txn)
 	}
 	if err == nil && x.merged && mayHaveMetLimit(tx, response) {

@@ -21,7 +21,7 @@ const (
 	queued
 	// onlyQueued is the strategy that runs the request as a job, and never falls back to sending it directly. One use
 	// is a write with a very large result. A shard must save the result of each direct write for retries, and cannot
-	// save one that large (C12).
+	// save one that large (C12). Another is an EXEC or a command such as MSET that exceeds the limits of a Txn.
 	onlyQueued
 	// persistent is like the strategy "direct". The difference is that a transaction is retried after lock conflicts,
 	// until its deadline.
@@ -32,8 +32,8 @@ const (
 	longRead
 	// located finds the matches of an LREM or LINSERT by a long read, and then writes if the list has not changed.
 	located
-	// perKey sends each request of the command by itself, which is not atomic (atomic.go).
-	perKey
+	// confined runs a command such as MSET as a job, in a cluster that has no transactions over several hashes (X13).
+	confined
 	// joined is the strategy that merges commands of a pipeline into one request: those on one key, or consecutive ones
 	// that must take effect in order (X28). Package resp builds the request, and this package runs it like any other.
 	// If it is refused in the end, the commands may be retried one by one (merged.go).
@@ -65,18 +65,17 @@ var transitions = []transition{
 	// Transactions that keep aborting each other can share a commit as jobs. A job also computes its result in the
 	// router, so the shard need not keep it (C12).
 	{direct, on(transact.LockedOut, transact.ResultNotKept), queued},
-	{direct, on(transact.Unavailable, transact.Unimplemented, transact.TooLarge), perKey},
 	{direct, on(transact.TooLarge), editing},
 	{direct, on(transact.TooLarge), onlyQueued},
+	// Below level.Transactions, a job still commits keys with one partition hash, and names the remedy for others.
+	{direct, on(transact.Unavailable), confined},
 
 	// Locks can succeed where a job kept conflicting, lacked memory for its reads, or exceeded the limits of jobs.
 	{queued, on(transact.Busy), direct},
 	{queued, on(transact.CrossShard, transact.TooLarge, transact.ResultNotKept), persistent},
-	{queued, on(transact.Unimplemented), perKey},
 
 	{onlyQueued, on(transact.Busy), onlyQueued},
 
-	{persistent, on(transact.Unavailable, transact.Unimplemented, transact.TooLarge), perKey},
 	{persistent, on(transact.TooLarge), editing},
 	{persistent, on(transact.TooLarge), onlyQueued},
 

@@ -81,7 +81,7 @@ func strategiesOfMSET(t *testing.T, results ...transact.Result) (strategies stri
 		Budget:  &budget.Budget{Max: 1 << 20}, RetryTime: time.Minute,
 	})
 	e := execute.New(execute.Config{
-		Store: store, Runner: runner, RetryTime: time.Minute,
+		Store: store, Runner: runner, Budget: &budget.Budget{Max: 1 << 20}, RetryTime: time.Minute,
 		Sample: func(*guard.Caller, []byte, *kvpb.Request, *kvpb.Response) {},
 	})
 	responses := make(chan *kvpb.Response, 2)
@@ -118,14 +118,14 @@ func TestARefusalLeadsToTheNextStrategy(t *testing.T) {
 	}{
 		{nil, "direct", false},
 		{[]transact.Result{busy}, "direct", true},
-		{[]transact.Result{tooLarge}, "direct key key", false},
-		{[]transact.Result{unavailable}, "direct key key", false},
+		{[]transact.Result{tooLarge}, "direct queued", false},
+		{[]transact.Result{unavailable, unavailable}, "direct queued", true},
 		{[]transact.Result{lockedOut}, "direct queued", false},
 		{[]transact.Result{lockedOut, busy}, "direct queued direct", false},
 		{[]transact.Result{lockedOut, busy, lockedOut}, "direct queued direct", true},
 		{[]transact.Result{lockedOut, tooLarge}, "direct queued persistent", false},
-		{[]transact.Result{lockedOut, tooLarge, tooLarge}, "direct queued persistent key key", false},
-		{[]transact.Result{lockedOut, unavailable, unavailable}, "direct queued persistent key key", false},
+		{[]transact.Result{lockedOut, tooLarge, tooLarge}, "direct queued persistent", true},
+		{[]transact.Result{lockedOut, unavailable, unavailable}, "direct queued persistent", true},
 	} {
 		if got, failure := strategiesOfMSET(t, test.results...); got != test.want || (failure != nil) != test.fails {
 			t.Errorf("the strategies are %q with the error %v, want %q", got, failure, test.want)

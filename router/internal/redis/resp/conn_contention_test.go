@@ -43,7 +43,7 @@ func TestBelowItsLevelAWriteToTheKeysOfAQueueRunsAsUsual(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		m := resptest.NewStore()
 		m.Old.Store(true)
-		if got, _ := resptest.InOneRound(t, m, "mset {t}a 1 b 1", "msetnx {t}c 1 d 1"); fmt.Sprint(got) != "[+OK :1]" || m.Data.Len() != 4 {
+		if got, _ := resptest.InOneRound(t, m, "mset {t}a 1 b 1", "msetnx {t}c 1 d 1"); fmt.Sprint(got) != "[-CROSSSLOT :1]" || m.Data.Len() != 2 {
 			t.Errorf("%v, with %d keys", got, m.Data.Len())
 		}
 	})
@@ -71,7 +71,7 @@ func TestATransactionThatIsTooLargeForAJobStaysAtomic(t *testing.T) {
 	s, addr := resptest.Serve(t, m, nil)
 	value := strings.Repeat("v", 4<<20-1000)
 	if resptest.Exchange(t, redistest.Dial(t, addr), "mset a "+value+" b "+value, "+OK"); s.Oversized() != 0 || m.Data.Len() != 2 {
-		t.Errorf("%d commands ran per key, and there are %d keys", s.Oversized(), m.Data.Len())
+		t.Errorf("%d commands count as too large, and there are %d keys", s.Oversized(), m.Data.Len())
 	}
 }
 

@@ -37,7 +37,7 @@ func TestWhatCanNeverFitGetsERRWithItsCommandAndItsLimit(t *testing.T) {
 			slices.Concat([]string{"eval", "for _, k in ipairs(KEYS) do redis.call('get', k) end", "20"}, numbered(20)),
 			"-ERR 'eval' needs more than the 16777216 bytes",
 		},
-		{slices.Concat([]string{"mget"}, numbered(20)), "-ERR 'mget' needs more memory than this router has for commands and replies"},
+		{slices.Concat([]string{"mget"}, numbered(20)), "-ERR the transaction needs more than the 16777216 bytes of memory"},
 		{slices.Concat([]string{"blpop"}, numbered(5000)[20:], []string{"0"}), "-ERR 'blpop' needs more memory than this router has for blocked clients"},
 	} {
 		if got := c.Do(test.args...); !strings.HasPrefix(got, test.want) {

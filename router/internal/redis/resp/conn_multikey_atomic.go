@@ -24,9 +24,14 @@ type keyGroup struct {
 // planMultiKey starts a command such as MGET, MSET or DEL, which applies one operation to each of its keys. It
 // decides whether the command is atomic, and whether it runs as a whole or in parts.
 func (c *conn) planMultiKey(cmd *command, q wire.Command) {
-	server, keys := c.server, cmd.countKeys(q.Args)
+	keys := cmd.countKeys(q.Args)
+	atomic, err := c.server.executor.IsAtomic(cmd.Name, keys)
+	if err != nil {
+		c.reject(q, err)
+		return
+	}
 	var group *keyGroup
-	if server.executor.CanBeAtomic(keys, int64(q.Bytes+keys*requestBytes) <= server.budget.Max) {
+	if atomic {
 		group = &keyGroup{}
 	}
 	if c.batch.takesWhole(keys) {

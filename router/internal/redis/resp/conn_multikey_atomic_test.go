@@ -27,11 +27,9 @@ var multiKeyExamples = [][2]string{
 func TestACommandWithSeveralKeysIsOneRequestUnlessItRunsPerKey(t *testing.T) {
 	for _, test := range []struct {
 		mode     string
-		old      bool
 		requests int
-	}{{"", false, 1}, {resp.MultiKeyPerKey, false, 2}, {resp.MultiKeyAtomic, true, 2}} {
+	}{{"", 1}, {resp.MultiKeyPerKey, 2}} {
 		m := resptest.NewStore()
-		m.Old.Store(test.old)
 		c := resptest.Dial(t, m, func(c *resp.Config) { c.MultiKey = test.mode })
 		for _, example := range multiKeyExamples {
 			before := m.Count()
@@ -41,6 +39,14 @@ func TestACommandWithSeveralKeysIsOneRequestUnlessItRunsPerKey(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestWithoutTransactionsOverShardsACommandNeedsOneTag(t *testing.T) {
+	m := resptest.NewStore()
+	m.Old.Store(true)
+	c := resptest.Dial(t, m, nil)
+	resptest.Exchange(t, c, "mset a 1 b 2; mget a b; dbsize", "-CROSSSLOT -CROSSSLOT :0")
+	resptest.Exchange(t, c, "mset a 1 {a}b 2; mget a {a}b; del a {a}b", "+OK *2 1 2 :2")
 }
 
 func TestACommandWithOneKeyNeedsNoTransaction(t *testing.T) {
@@ -53,27 +59,40 @@ func TestACommandWithOneKeyNeedsNoTransaction(t *testing.T) {
 	resptest.Exchange(t, c, "mset a 1; mset a 2 a 3; mget a a; del a a", "+OK +OK *2 3 3 :1")
 }
 
-func TestOnlyACommandBeyondTheLimitsRunsPerKey(t *testing.T) {
+func TestACommandWithManyKeysIsOneRequestWhileMemoryIsScarce(t *testing.T) {
 	m := resptest.NewStore()
 	s, addr := resptest.Serve(t, m, nil)
-	defer s.TakeBuffers()() // scarce memory is no reason
+	defer s.TakeBuffers()()
 	c := redistest.Dial(t, addr)
-	value := strings.Repeat("v", 3<<20)
-	for _, test := range []struct {
-		command, want       string
-		requests, oversized int
-	}{
-		{"mset " + resptest.Numbered("k", 2*optimistic.MaxKeys), "+OK", 1, 0},
-		{"exists " + resptest.Numbered("k", optimistic.MaxKeys), ":8192", 1, 0},
-		{"del " + resptest.Numbered("k", optimistic.MaxKeys+1), ":8193", 1, 0},
-		{fmt.Sprintf("mset a %s b %[1]s c %[1]s", value), "+OK", 1 + 3, 1},
-		{"mget a b c", fmt.Sprintf("*3 %s %[1]s %[1]s", value), 1 + 3, 2},
-	} {
-		before := m.Count()
-		resptest.Exchange(t, c, test.command, test.want)
-		if m.Count()-before != test.requests || s.Oversized() != test.oversized {
-			t.Errorf("%.20s: %d requests, and %d commands count as too large", test.command, m.Count()-before, s.Oversized())
+	resptest.Exchange(t, c, "mset "+resptest.Numbered("k", 2*optimistic.MaxKeys), "+OK")
+	resptest.Exchange(t, c, "exists "+resptest.Numbered("k", optimistic.MaxKeys), ":8192")
+	resptest.Exchange(t, c, "del "+resptest.Numbered("k", optimistic.MaxKeys+1), ":8193")
+	if m.Count() != 3 {
+		t.Errorf("%d requests", m.Count())
+	}
+}
+
+func TestACommandAboveTheSizeOfATransactionStaysAtomic(t *testing.T) {
+	m, value := resptest.NewStore(), strings.Repeat("v", 3<<20)
+	var overwrites atomic.Bool
+	s, addr := resptest.Serve(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+		if n := m.Data.Len(); n%3 != 0 || r.GetPut() != nil {
+			t.Errorf("safety violation: a key is written alone, or %d of 3 exist", n)
 		}
+		if string(r.GetFetchNodes().GetKey()) == "{k}c" && overwrites.Swap(false) {
+			defer m.Data.Put("{k}c", "new")
+			defer m.Data.Put("{k}a", "new")
+			return m.Do(r)
+		}
+		return nil
+	}), nil)
+	c := redistest.Dial(t, addr)
+	resptest.Exchange(t, c, fmt.Sprintf("mset {k}a %s {k}b %[1]s {k}c %[1]s", value), "+OK")
+	resptest.Exchange(t, c, "mget {k}a {k}b {k}c", fmt.Sprintf("*3 %s %[1]s %[1]s", value))
+	overwrites.Store(true)
+	resptest.Exchange(t, c, "mget {k}a {k}b {k}c", fmt.Sprintf("*3 new %s new", value))
+	if s.Oversized() != 3 {
+		t.Errorf("%d commands count as too large", s.Oversized())
 	}
 }
 
@@ -136,11 +155,11 @@ func TestATransactionOverSeveralTagsIsOneRequest(t *testing.T) {
 	resptest.Exchange(t, c, "watch a c; set c 1; multi; incr b; exec; watch a c; multi; incr b; exec", "+OK +OK +OK +QUEUED *-1 +OK +OK +QUEUED *1 :2001")
 }
 
-func TestACommandThatNeverFitsTheMemoryLimitRunsPerKey(t *testing.T) {
-	s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxHeldBytes = resp.MaxCommandBytes })
-	resptest.Exchange(t, redistest.Dial(t, addr), "exists "+resptest.Numbered(strings.Repeat("k", 300), optimistic.MaxKeys), ":0")
-	if s.Oversized() != 1 {
-		t.Errorf("%d commands count as too large", s.Oversized())
+func TestACommandThatNeverFitsTheMemoryLimitIsRefused(t *testing.T) {
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.MaxHeldBytes = resp.MaxCommandBytes })
+	got := c.Do(strings.Fields("exists " + resptest.Numbered(strings.Repeat("k", 300), optimistic.MaxKeys))...)
+	if !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, "--redis-max-held-bytes") {
+		t.Error(got)
 	}
 }
 
@@ -170,7 +189,7 @@ func TestACommandIsAtomicWithAsManyKeysAsAScript(t *testing.T) {
 			t.Errorf("%.20s: %d requests", test[0], requests)
 		}
 	}
-	resptest.Exchange(t, c, "del"+strings.Repeat(" k", optimistic.MaxWideKeys+1), ":0")
+	resptest.Exchange(t, c, "set k 1; del"+strings.Repeat(" k", optimistic.MaxWideKeys+1)+"; exists k", "+OK -ERR :1")
 	if s.server.Oversized() != 1 {
 		t.Errorf("%d commands count as too large", s.server.Oversized())
 	}

@@ -27,7 +27,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 		counter("errors", "Commands that were answered with an error.", s.stats.failed.Load),
 		counter("unknown_cursors", "Calls of SCAN with a cursor that was evicted, or whose router did not answer.", s.stats.cursorsLost.Load),
 		counter("oversized_commands",
-			"Calls of MSET, MGET, DEL, UNLINK, EXISTS and TOUCH that were too large to be atomic, and ran per key.",
+			"Calls of MSET, MGET, DEL, UNLINK, EXISTS and TOUCH that were too large for one request, and ran like a script or had too many keys.",
 			s.executor.Oversized.Load),
 		counter("queued_transactions",
 			"Transactions, commands with several keys and writes to collections that ran like a script, because others wanted the same keys or the reply was large.",
