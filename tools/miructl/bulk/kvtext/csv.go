@@ -151,7 +151,7 @@ func (r *Reader) checkForHeader(cells [][]byte) error {
 	case first && slices.ContainsFunc(names, func(name string) bool { return slices.Contains(csvColumns, name) }):
 		return errors.New(`this looks like a header, but lacks "key" or "value": give --header if they are the first two columns, or --header=no`)
 	case first:
-		r.warn(`the first row does not name the columns "key" and "value", so it is read as a record: give --header if it is a header, or --header=no`)
+		return errors.New(`the first row does not name the columns "key" and "value": give --header if it is a header, or --header=no`)
 	}
 	return nil
 }

@@ -111,6 +111,9 @@ func (r *Reader) parse(line []byte) (Record, error) {
 	}
 	if r.options.Format == Auto && !r.detected {
 		r.options.Format, r.detected = r.detect(line), true
+		if r.options.Format == Auto && r.extension() == ".csv" {
+			return Record{}, errors.New("the name says CSV, but the line has a tab as in the output of kv scan: give --format csv or --format escaped")
+		}
 	}
 	if r.options.Format == Bytes {
 		return ParseRecord(line)
@@ -136,7 +139,7 @@ func (r *Reader) parse(line []byte) (Record, error) {
 // that the file is read as the output of `kv scan`. A first line of the form key<TAB>value gives Auto, whatever the
 // extension.
 func (r *Reader) detect(line []byte) Format {
-	extension := strings.ToLower(path.Ext(r.options.Name))
+	extension := r.extension()
 	// Copy the Reader, so that the call of scanHeading below does not change r. Otherwise r would count the CSV
 	// header as seen, and would not recognize the header when it parses this line later.
 	trial := *r
@@ -144,9 +147,6 @@ func (r *Reader) detect(line []byte) Format {
 	case r.csv.named && r.csv.separator != "\t":
 		return CSV
 	case bytes.Count(line, []byte{'\t'}) == 1:
-		if extension == ".csv" {
-			r.warn("the line has a tab, so the file is read as the output of kv scan: give --format csv or --format escaped")
-		}
 		return Auto
 	case extension == ".jsonl", jsonStart.Match(line):
 		return JSONL
@@ -155,6 +155,8 @@ func (r *Reader) detect(line []byte) Format {
 	}
 	return Auto
 }
+
+func (r *Reader) extension() string { return strings.ToLower(path.Ext(r.options.Name)) }
 
 // parseTabbed parses a line in one of the formats Auto, TSV and Keys.
 func (r *Reader) parseTabbed(line []byte) (Record, error) {
