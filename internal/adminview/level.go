@@ -47,6 +47,7 @@ var features = []Features{
 	{13, "spreading a namespace; restoring one in place"},
 	{14, "ranges in transactions; whole commits in watches; bitmaps above 4 MiB; Redis functions"},
 	{15, "etcd's API; Redis strings of 64 MiB; backups, standbys and watches notice a return to volume snapshots; scripts end while their keys expire"},
+	{16, "FLUSHDB and FLUSHALL of more than 16,384 keys"},
 }
 
 // LevelOf extracts the cluster's feature level, and what prevents raising it, from the placement driver's status

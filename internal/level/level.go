@@ -103,8 +103,11 @@ const (
 	// Events lets the placement driver store its list of recent events, so that the next leader has it.
 	Events Level = 15
 
+	// Flushes lets one transaction delete ranges of any size.
+	Flushes Level = 16
+
 	// Newest is the highest level that this build reads and writes.
-	Newest = Ancestry
+	Newest = Flushes
 )
 
 // Remedy ends the refusal of a request that needs a higher level. It holds whether or not something blocks the raise.

@@ -42,7 +42,7 @@ import (
 // Format 1 supports only Put, Delete, Increment and RaiseFence.
 const (
 	// Format is the number of the newest log entry format.
-	Format = 16
+	Format = 17
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
