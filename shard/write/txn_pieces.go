@@ -45,8 +45,8 @@ func Pieces(r *kvpb.LargeTxnRequest, id, memoryBytes uint64) iter.Seq[*kvpb.Requ
 
 func partsOf(r *kvpb.LargeTxnRequest) iter.Seq[command.Command] {
 	return func(yield func(command.Command) bool) {
-		for _, compare := range r.Txn.Compare {
-			if !yield(compareCommand(compare)) {
+		for _, compare := range appendComparisons(nil, r.Txn.Compare) {
+			if !yield(compare) {
 				return
 			}
 		}

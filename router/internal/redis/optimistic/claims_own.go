@@ -75,12 +75,16 @@ func (c *ownClaim) addKeys(tx *Tx) (wasIncomplete bool) {
 // claimed.
 //
 // A job with very many keys (tx.wide) must claim a whole scope, because its commit checks whole key ranges. The result
-// is then the scope's fingerprint, or empty if the scope is already claimed.
+// is then the scope's fingerprint, or empty if the scope is already claimed. Each listed range needs a scope too.
 func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint) {
 	isClaimed := func(f Fingerprint) bool { return claimed[f] }
-	if tx.wide {
-		return slices.DeleteFunc([]Fingerprint{fingerprint(tx.scope())}, isClaimed)
+	for _, r := range tx.listed.sorted {
+		missing = append(missing, fingerprint(r.scope()))
 	}
+	if tx.wide {
+		return slices.DeleteFunc(append(missing, fingerprint(tx.scope())), isClaimed)
+	}
+	missing = slices.DeleteFunc(missing, isClaimed)
 	for _, e := range tx.entries {
 		if !e.blind && !slices.ContainsFunc(fingerprintsOver(e.key), isClaimed) {
 			missing = append(missing, fingerprint(e.key))

@@ -55,6 +55,7 @@ func (tx *Tx) commitRequest() commit {
 		return commit{}
 	}
 	c := tx.comparison()
+	tx.listed.addTo(&c)
 	c.txn.ThenOps = writes
 	if tx.needsPieces(&c) {
 		c.txn.ElseOps, c.storeBytes = nil, tx.storeBytes(&c)
@@ -65,7 +66,7 @@ func (tx *Tx) commitRequest() commit {
 	c.opWork = tx.accepted.opWork
 	c.wideParts = !c.oneHash && c.opWork > command.MaxOutput && tx.hasWideParts()
 	c.txn.NonAtomic = !c.ops && !tx.accepted.conditional
-	c.small = c.small || (tx.speculative && len(writes) > 0 && c.oneHash)
+	c.small = c.small || (tx.speculative && len(writes) > 0 && c.oneHash && tx.listed.isEmpty())
 	if c.ops || len(c.txn.Compare)+len(c.txn.ThenOps)+len(c.txn.ElseOps) > command.MaxBatch {
 		c.small, c.txn.ElseOps = false, nil
 	}
@@ -78,7 +79,7 @@ func (tx *Tx) commitRequest() commit {
 // The drawback shows after a conflict. The next attempt needs the key's record, and the shard's time for TTLs. A
 // failed Txn returns both. A failed put lacks the time, so the key must be read again.
 func (tx *Tx) commitAsPut() (c commit, ok bool) {
-	if len(tx.entries) != 1 || tx.compared != 1 || tx.readBytes > maxRereadBytes || len(tx.accepted.writes) != 1 {
+	if len(tx.entries) != 1 || tx.compared != 1 || tx.readBytes > maxRereadBytes || len(tx.accepted.writes) != 1 || !tx.listed.isEmpty() {
 		return c, false
 	}
 	put := tx.accepted.writes[0].GetWrite().GetPut()

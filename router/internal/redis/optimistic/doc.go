@@ -41,6 +41,7 @@
 //	how the keys of a loop are found                readahead_dryrun.go, readahead_pages.go
 //	the random numbers and times of a job's runs    readahead_chance.go
 //	what a commit holds, and how it is sent         changes.go, commit.go
+//	how the ranges of KEYS and SCAN are compared    listing.go
 //	when reads are validated before the commit      validate.go
 //	from which moment a TTL counts                  clock.go
 //	when a job may use the router's clock           clock_check.go

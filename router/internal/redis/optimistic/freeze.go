@@ -48,7 +48,7 @@ func (r *round) planFreeze(tx *Tx, conflicts int) (grown bool) {
 	f := &r.freeze
 	f.expired = tx.hasExpiredRead()
 	evictable := r.isEvictable()
-	isExposed := len(tx.reads) >= freezeAtOnceKeys || tx.wide || r.isSlow() || conflicts > claimAfter
+	isExposed := len(tx.reads)+tx.listed.keys >= freezeAtOnceKeys || tx.wide || r.isSlow() || conflicts > claimAfter
 	if f.unsupported || (len(f.keys) == 0 && (!isExposed || (!f.expired && !evictable))) {
 		return false
 	}
@@ -79,6 +79,13 @@ func (tx *Tx) foundRecords() iter.Seq2[[]byte, uint64] {
 		for key, r := range tx.reads {
 			if r.GetFound() && !yield([]byte(key), first(r.GetResponse)) {
 				return
+			}
+		}
+		for _, r := range tx.listed.sorted {
+			for _, k := range r.keys {
+				if !yield(k.key, k.expiryMs) {
+					return
+				}
 			}
 		}
 		if !tx.wide {

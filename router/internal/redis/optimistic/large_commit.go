@@ -59,8 +59,10 @@ func (tx *Tx) needsPieces(c *commit) bool {
 }
 
 // validation is like Tx.comparison, for a commit that is sent without writes. Long keys alone can need pieces.
-func (tx *Tx) validation() commit {
+// It compares the given listings too.
+func (tx *Tx) validation(listed listedRanges) commit {
 	c := tx.comparison()
+	listed.addTo(&c)
 	if tx.needsPieces(&c) {
 		c.storeBytes = c.asLarge().SizeVT() + len(c.txn.Compare)*storeOpBytes
 	}

@@ -26,8 +26,8 @@ import (
 //
 // Invariants:
 //
-//   - The commit verifies every key that a job has read. It does not verify a key that was only overwritten or only
-//     prefetched. So a useless prefetch causes no conflict.
+//   - The commit verifies every key that a job has read, and every range that it has listed. It does not verify a key
+//     that was only overwritten or only prefetched. So a useless prefetch causes no conflict.
 //   - A key is loaded at most once per attempt, so all jobs of the attempt see the same version of it.
 //   - The memory budget is charged before data is added.
 type Tx struct {
@@ -129,7 +129,7 @@ type Tx struct {
 	large      large
 
 	// mu lets validateDuring read the Tx from another goroutine while a job runs. The job must hold the mutex to
-	// change any of these fields: reads, readBytes, entries, compared, speculative, wide, large.on, lastStart, deadline.
+	// change any of these fields: reads, readBytes, entries, compared, speculative, wide, listed, large.on, lastStart, deadline.
 	mu sync.Mutex
 	// compared is the number of keys whose versions the commit checks. These are all keys in tx.entries, except those
 	// that were overwritten without being read.
@@ -142,6 +142,8 @@ type Tx struct {
 	// wide is true if the current job has too many keys for the commit to check each for changes. The commit checks
 	// whole key ranges instead (wide.go).
 	wide bool
+	// listed holds the ranges that the jobs have listed, and listedBefore those of the jobs before the current one.
+	listed, listedBefore listedRanges
 
 	*tables
 
@@ -251,7 +253,7 @@ func (tx *Tx) reserve(n int) error {
 
 func (tx *Tx) bytes() int {
 	return len(tx.reads)*readOverhead + len(tx.entries)*entryOverhead + tx.readBytes + tx.memory() + tx.nodes.bytes +
-		tx.pages.bytes + tx.pages.ofAllBytes + tx.chance.bytes()
+		tx.pages.bytes + tx.pages.ofAllBytes + tx.chance.bytes() + tx.listed.bytes
 }
 
 // lookUp checks that the current job may use a key, and returns the key's state in the Tx without reading from a

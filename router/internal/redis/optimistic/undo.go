@@ -22,6 +22,7 @@ func (tx *Tx) begin(j *Job) {
 	tx.readFailed = false
 	tx.ttlFromRead = false
 	tx.validated = 0
+	tx.listedBefore = tx.listed
 	tx.chance.rewind()
 	clear(tx.undo)
 	clear(tx.nodes.undo)
@@ -33,6 +34,7 @@ func (tx *Tx) begin(j *Job) {
 func (tx *Tx) rollBack() {
 	tx.validated = 0
 	tx.wide, tx.large = false, large{}
+	tx.listed = tx.listedBefore
 	tx.nodes.restore(tx.nodes.undo)
 	for key, old := range tx.undo {
 		e := tx.entries[key]
@@ -79,6 +81,7 @@ func (tx *Tx) reset() {
 	tx.renames = nil
 	tx.nodes = nodes{}
 	tx.pages = pageReader{}
+	tx.listed, tx.listedBefore = listedRanges{}, listedRanges{}
 	tx.dry = dryRuns{}
 	tx.wide, tx.large = false, large{}
 	tx.predicted = nil

@@ -50,13 +50,13 @@ func (tx *Tx) validateFailure(failure error) error {
 	// If a job with very many keys has hit a size limit, report that error without checking for stale reads. The
 	// check could make the job run again, which would take seconds. Skipping it is safe, because this error shows no
 	// data to the client.
-	if tx.wide && exceedsCapacity(failure) {
+	if (tx.wide || !tx.listed.isEmpty()) && exceedsCapacity(failure) {
 		return failure
 	}
 	if err := tx.checkFieldExpiry(); err != nil {
 		return err
 	}
-	if _, err := tx.runner.send(tx.validation(), tx.options()); err != nil {
+	if _, err := tx.runner.send(tx.validation(tx.listed), tx.options()); err != nil {
 		return asRefusal(err)
 	}
 	return failure
@@ -115,7 +115,7 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 		tx.mu.Unlock()
 		return nil
 	}
-	comparison, keys := tx.validation(), tx.compared
+	comparison, keys := tx.validation(listedRanges{}), tx.compared // Listings would lock their ranges in every shard.
 	options := tx.options()
 	stillReads := keys != tx.large.comparedAtCheck
 	tx.large.comparedAtCheck = keys
@@ -138,8 +138,10 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 // needsNoComparison reports whether a finished job's reads are known to be valid, so that no shard has to check them.
 //
 // tx.consistent is not enough for a job with very many keys (tx.wide) that has used range scans. The Tx has no
-// entries for the absent keys that such a job has read, so tx.consistent overlooks them.
-func (tx *Tx) needsNoComparison() bool { return tx.consistent() && (!tx.wide || !tx.pages.used) }
+// entries for the absent keys that such a job has read, so tx.consistent overlooks them. It overlooks listings too.
+func (tx *Tx) needsNoComparison() bool {
+	return tx.consistent() && (!tx.wide || !tx.pages.used) && tx.listed.isEmpty()
+}
 
 // consistent reports whether the attempt's reads are known to form a consistent snapshot. The snapshot must be newer
 // than the submission of every job in the round. Any one of these conditions is enough:

@@ -81,8 +81,9 @@ func (tx *Tx) checkWide(keys int, s size) error {
 // checked a whole range at a time. Each key that was read individually gets a version check.
 func (tx *Tx) wideComparison() commit {
 	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}, hash: tx.large.hash}
-	if tx.hasOnlyHash(c.hash) && tx.pages.loaded.UsedOnly(c.hash) {
-		c.oneHash, c.wide, c.ranges = true, true, tx.pages.loaded.Comparisons()
+	c.oneHash = tx.hasOnlyHash(c.hash) && tx.pages.loaded.UsedOnly(c.hash)
+	if c.oneHash && tx.listed.isEmpty() { // A command can have only one kind of range.
+		c.wide, c.ranges = true, tx.pages.loaded.Comparisons()
 	} else {
 		c.txn.Compare = tx.pages.loaded.Conditions()
 	}

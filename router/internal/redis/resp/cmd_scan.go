@@ -47,7 +47,8 @@ func runScan(l *listing, w *wire.Writer, args [][]byte) {
 	}
 	w.Array(2)
 	w.Text(strconv.FormatUint(next, 10))
-	writeKeys(w, l.confirm(page.keys))
+	l.prefetch(page.keys)
+	writeKeys(w, page.keys)
 }
 
 // findCursor returns the key after which a scan resumes. It may wait for the router that holds the cursor.
@@ -137,7 +138,8 @@ func runKeys(l *listing, w *wire.Writer, args [][]byte) {
 	case tooMuch:
 		l.exceed(w, redislimit.Reply.Errorf("ERR KEYS exceeds the reply size limit (%s): use SCAN", humanize.IBytes(maxKeysBytes)))
 	default:
-		writeKeys(w, l.confirm(keys))
+		l.prefetch(keys)
+		writeKeys(w, keys)
 	}
 }
 

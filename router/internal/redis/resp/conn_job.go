@@ -3,6 +3,7 @@ package resp
 import (
 	"slices"
 
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
@@ -119,7 +120,7 @@ func (jc jobConn) List(j *eval.Job, db *commands.Database, w *wire.Writer, in ev
 	// The job must be in one of the router's job queues before it scans. A job without declared keys joins a queue
 	// only when it first uses a key, so read an arbitrary key.
 	if !j.DeclaresKeys() {
-		l.exists(db.Key([]byte{0}))
+		_, l.err = j.Tx().Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: db.Key([]byte{0}), OmitValue: true}}})
 	}
 	if l.err == nil {
 		jc.row(in.Command).lists(l, w, in.Args)

@@ -51,9 +51,9 @@ func (l *listing) scan(r keyRange, visit visitFunc) error {
 		return l.scanInJob(spans, r, func(full []byte, t collection.Type) bool { return visit(l.database.Name(full), t) })
 	}
 	return l.conn.whileConnected(func(ctx context.Context) error {
-		return l.scanSpans(ctx, spans, r, func(full []byte, t collection.Type) bool {
-			l.conn.noticeKey(full)
-			return visit(l.database.Name(full), t)
+		return l.scanSpans(ctx, spans, r, func(record *kvpb.Record) bool {
+			l.conn.noticeKey(record.Key)
+			return visit(l.database.Name(record.Key), collection.Type(record.Type))
 		})
 	})
 }
@@ -64,7 +64,7 @@ func (l *listing) scan(r keyRange, visit visitFunc) error {
 // Database 0 of the root namespace has no prefix, so its spans can include ranges that are reserved for other
 // databases. The scan skips a reserved range when it meets a key there. Cutting these ranges out in advance would
 // give more spans, and each span costs a request to all shards.
-func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange, visit visitFunc) error {
+func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange, visit func(*kvpb.Record) bool) error {
 	for more := true; more && len(spans) > 0; {
 		at := 0
 		if r.reverse {
@@ -77,7 +77,7 @@ func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange,
 				hidden = record.Key
 				return false
 			}
-			more = visit(record.Key, collection.Type(record.Type))
+			more = visit(record)
 			return more
 		})
 		if err != nil {
@@ -103,6 +103,24 @@ func beyond(s guard.Span, hidden []byte, reverse bool) []guard.Span {
 	return s.Within([]guard.Span{{Start: skipped.End}})
 }
 
+// ownRanges returns the spans without the keys that the database hides.
+func (l *listing) ownRanges(spans []guard.Span) (own []keyspace.Range) {
+	if l.database.Keyspace != (keyspace.Keyspace{}) || !l.database.HasOthers() {
+		return rangesOf(spans)
+	}
+	for _, s := range spans {
+		own = append(own, keyspace.Range(s).Within(l.database.Ranges())...)
+	}
+	return own
+}
+
+func rangesOf(spans []guard.Span) (ranges []keyspace.Range) {
+	for _, s := range spans {
+		ranges = append(ranges, keyspace.Range(s))
+	}
+	return ranges
+}
+
 // count counts the keys that the user may read. In database 0 of the root namespace, concurrent calls by users who
 // may read all keys can share one scan.
 func (l *listing) count() (n int64, err error) {
@@ -119,7 +137,7 @@ func (l *listing) count() (n int64, err error) {
 	}
 	err = l.conn.whileConnected(func(ctx context.Context) (err error) {
 		n, err = l.conn.server.keyCounter.count(guard.Trusted(ctx), func(ctx context.Context) (n int64, err error) {
-			err = l.scanSpans(ctx, []guard.Span{{}}, keyRange{}, counting(&n))
+			err = l.scanSpans(ctx, []guard.Span{{}}, keyRange{}, func(*kvpb.Record) bool { n++; return true })
 			return n, err
 		})
 		return err

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -20,10 +22,7 @@ import (
 )
 
 // This file runs commands such as SCAN inside MULTI and scripts. Such a command scans the stores, and corrects the
-// result with what the transaction has already read or written. The transaction then reads each key that the command
-// returns, so that its later commands find those keys too.
-//
-// The commit does not check the scanned ranges, so the command may miss a key that another client creates meanwhile.
+// result with what the transaction has already read or written. The commit compares the scanned ranges (X61).
 
 // exceed writes the error reply of a command that has exceeded a limit. If the command runs in a job, the job will
 // commit nothing.
@@ -76,15 +75,31 @@ func (l *listing) scanInJob(spans guard.Spans, r keyRange, visit visitFunc) erro
 	return err
 }
 
-// scanStores scans the stores for a job. The scan has a time limit, because the other jobs of the round wait for it.
-// If the scan fails, the whole job fails, so that it does not commit only some of its commands.
+// scanStores scans the stores for a job, and makes its commit compare the spans as far as the scan has come. The scan has
+// a time limit, because the other jobs of the round wait for it. If the scan fails, the whole job fails, so that it
+// does not commit only some of its commands.
 func (l *listing) scanStores(spans []guard.Span, r keyRange, visit visitFunc) (err error) {
 	j, limit := l.job, l.conn.server.config.RunTime
 	ctx, cancel := context.WithTimeout(transact.WithFreeze(j.Context(), j.Tx().FreezeID()), limit)
 	defer cancel()
-	j.Tx().Blocked(func() { err = l.scanSpans(ctx, slices.Clone(spans), r, visit) })
+	seen, passed := j.Tx().BeginListing(), keyspace.Range{}
+	j.Tx().Blocked(func() {
+		err = l.scanSpans(ctx, slices.Clone(spans), r, func(record *kvpb.Record) bool {
+			l.err = seen.Add(record)
+			if l.err == nil && visit(record.Key, collection.Type(record.Type)) {
+				return true
+			}
+			passed = keyspace.Range{End: append(bytes.Clone(record.Key), 0)}
+			if r.reverse {
+				passed = keyspace.Range{Start: bytes.Clone(record.Key)}
+			}
+			return false
+		})
+	})
 	switch {
+	case l.err != nil:
 	case err == nil:
+		l.err = seen.End(passed.Within(l.ownRanges(spans)))
 	case j.Context().Err() != nil:
 		l.err = context.Cause(j.Context())
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
@@ -93,26 +108,14 @@ func (l *listing) scanStores(spans []guard.Span, r keyRange, visit visitFunc) (e
 	default:
 		l.err = err
 	}
-	return err
+	return l.err
 }
 
-// confirm makes the result of a scan consistent with the later commands of the same job. It reads the given keys in
-// the job's transaction, and returns those that still exist. Outside a job it returns all the keys.
-func (l *listing) confirm(keys [][]byte) [][]byte {
-	if l.job == nil || l.err != nil {
-		return keys
+// prefetch reads the keys that a job has listed, because a script usually goes on to use them.
+func (l *listing) prefetch(keys [][]byte) {
+	if l.job != nil && l.err == nil {
+		l.err = l.job.Tx().Prefetch(l.database.Keys(keys))
 	}
-	l.err = l.job.Tx().Prefetch(l.database.Keys(keys))
-	return slices.DeleteFunc(keys, func(key []byte) bool { return !l.exists(l.database.Key(key)) })
-}
-
-func (l *listing) exists(full []byte) bool {
-	if l.err != nil {
-		return false
-	}
-	var response *kvpb.Response
-	response, l.err = l.job.Tx().Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: full, OmitValue: true}}})
-	return response.GetGet().GetFound()
 }
 
 // deleteInJob deletes the keys in the given spans, as part of the job's transaction. It fails if they are too many
@@ -135,7 +138,8 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 	// delete only some keys and report success. The transaction's own key limit does not prevent that, because it is
 	// higher.
 	if len(keys) > optimistic.MaxKeys {
-		l.err = l.job.Tx().TooManyKeys(optimistic.MaxKeys)
+		l.err = script.Exceeded(redislimit.Commit, "ERR '%s' would delete more than %d keys; nothing was written: "+
+			"send it outside MULTI and scripts, at feature level %d or above", l.name, optimistic.MaxKeys, level.Flushes)
 		return l.err
 	}
 	l.err = l.job.Tx().Prefetch(keys)
