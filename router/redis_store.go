@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -72,9 +73,12 @@ func (s redisStore) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*k
 	return s.scanner.Each(ctx, r, yield)
 }
 
-// DeleteRange deletes keys in steps, without reporting progress.
-func (s redisStore) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error {
-	return s.scanner.DeleteRange(ctx, r, func(*kvpb.DeleteRangeResponse) error { return nil })
+// Flush deletes all keys of the ranges at one moment.
+func (s redisStore) Flush(ctx context.Context, ranges []keyspace.Range) *kvpb.ErrorDetail {
+	if d := s.calls.CheckServing(); d != nil {
+		return d
+	}
+	return s.calls.Dispatcher.Flush(ctx, ranges, time.Now().Add(s.calls.DefaultTimeout))
 }
 
 // Ready reports whether the router has routes.

@@ -20,6 +20,7 @@ import (
 //	response_sync.go  their responses wait until they are durable
 //	txn_locks.go      other requests wait for locks
 //	txn_precedence.go transactions that a locked range has aborted go first
+//	txn_flush.go      a flush deletes in many entries
 //	txn_drain.go      a shard stops taking parts, for a split or a backup
 //	txn_reads.go      reads of many keys that need no lock; the list of open transactions
 //	txn_report.go     abandoned transactions go to routers, figures to the driver and the metrics
@@ -163,6 +164,8 @@ func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command, beganUs
 	case h.cuts.RefusesPrepare(c):
 		s.metrics.txns.refusedForDrain.Inc()
 		return busy(h.shard, 5, "shard %v takes no new transactions on these keys for a moment, because of a snapshot", h.shard)
+	// A flush repeats its TxnPrepare while it holds its lock, so the waiting writes may be waiting for that one (X62).
+	case c.IsFlush():
 	// Refuse if an earlier write is waiting for one of the keys. Otherwise new locks could starve that write (X6, X40).
 	case h.txns.holdsKeyOf(c), h.txns.precedences.precede(c, beganUs, s.config.Raft.Elapsed()):
 		s.metrics.txns.refusedForWrite.Inc()
@@ -216,6 +219,10 @@ func stepDone(p *fsm.Proposal) {
 	}
 	if p.Failure != nil {
 		r.refuse(p.Failure)
+		return
+	}
+	if p.Command.Kind == command.TxnFinish && p.Outcome.Refusal == effect.EntryBudgetExceeded {
+		s.workerOf(r.shard()).inbox.post(finishUnfinished{r})
 		return
 	}
 	if lockOf(&p.Outcome) != nil {

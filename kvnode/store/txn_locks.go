@@ -76,6 +76,10 @@ func (r *Request) blockers() (found []fsm.Blocker) {
 		for _, prefix := range call.Counters.Namespaces {
 			found = locks.BlockingRange(prefix, kvpb.PrefixEnd(prefix), now, found)
 		}
+		// Clients ask for one namespace. The routers' statistics ask for all, and must not wait for the flush of one.
+		if len(call.Counters.Namespaces) > 1 {
+			found = slices.DeleteFunc(found, func(b fsm.Blocker) bool { return b.Part.IsFlush })
+		}
 	case *kvpb.Request_Fetch:
 		for _, key := range call.Fetch.Keys {
 			found = locks.BlockingRead(key, now, found)

@@ -4518,7 +4518,11 @@ type TxnPrepareRequest struct {
 	Attempt *TxnAttempt            `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Part    *TxnPart               `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"`
 	// For a part with a range, which may have no key: a hash of the shard, by which TxnFinish is routed.
-	Hash          uint32 `protobuf:"fixed32,3,opt,name=hash,proto3" json:"hash,omitempty"`
+	Hash uint32 `protobuf:"fixed32,3,opt,name=hash,proto3" json:"hash,omitempty"`
+	// The part has only ranges without records, and deletes their keys instead of comparing them. It may be stored
+	// despite a BUSY, so it always needs a TxnFinish. Needs feature level 16. An older store ignores this, and so
+	// answers "held" only if there is nothing to delete.
+	Flush         bool `protobuf:"varint,4,opt,name=flush,proto3" json:"flush,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4572,6 +4576,13 @@ func (x *TxnPrepareRequest) GetHash() uint32 {
 		return x.Hash
 	}
 	return 0
+}
+
+func (x *TxnPrepareRequest) GetFlush() bool {
+	if x != nil {
+		return x.Flush
+	}
+	return false
 }
 
 // TxnPrepareResponse says what TxnFinish will do in either case.
@@ -13705,11 +13716,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x0fresult_not_kept\x18\x05 \x01(\bR\rresultNotKept\x12\x18\n" +
 	"\arefusal\x18\x06 \x01(\rR\arefusal\x12;\n" +
 	"\vhome_hashes\x18\a \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\n" +
-	"homeHashes\"\x88\x01\n" +
+	"homeHashes\"\x9e\x01\n" +
 	"\x11TxnPrepareRequest\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12*\n" +
 	"\x04part\x18\x02 \x01(\v2\x16.miruvor.kv.v1.TxnPartR\x04part\x12\x12\n" +
-	"\x04hash\x18\x03 \x01(\aR\x04hash\"\xbf\x01\n" +
+	"\x04hash\x18\x03 \x01(\aR\x04hash\x12\x14\n" +
+	"\x05flush\x18\x04 \x01(\bR\x05flush\"\xbf\x01\n" +
 	"\x12TxnPrepareResponse\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\bR\x04held\x12\x1f\n" +
 	"\vfailed_hash\x18\x02 \x01(\aR\n" +

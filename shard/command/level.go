@@ -31,6 +31,9 @@ func (c *Command) Level() level.Level {
 	if c.Condition.OmitValue {
 		needed = max(needed, level.Large)
 	}
+	if c.IsFlush() {
+		needed = max(needed, level.Flushes)
+	}
 	if c.StopsAtLimit {
 		needed = max(needed, level.LimitStops)
 	}

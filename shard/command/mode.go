@@ -68,7 +68,7 @@ func (c *Command) ChangesKeys() bool {
 			return true
 		}
 	}
-	return c.Kind.IsWrite() || c.Kind == Evict || c.Kind == DeleteRange || c.Kind == TxnPiece
+	return c.Kind.IsWrite() || c.Kind == Evict || c.Kind == DeleteRange || c.Kind == TxnPiece || c.IsFlush()
 }
 
 func (c *Command) checkSetMode() error {

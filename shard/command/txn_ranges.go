@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"sort"
 
@@ -23,6 +24,9 @@ func (c *Command) Counts() []Command {
 	}
 	return compares[first:]
 }
+
+// IsFlush reports whether c prepares the deletion of its ranges (X62).
+func (c *Command) IsFlush() bool { return c.Step != nil && c.Step.Flush }
 
 // TestsOnlyVersions reports whether c is a comparison that needs nothing but the versions and expiries of whole records.
 func (c *Command) TestsOnlyVersions() bool {
@@ -117,4 +121,15 @@ func (s Spans) First(from string) (key string, found bool) {
 func (s Spans) Contains(key string) bool {
 	first, found := s.First(key)
 	return found && first == key
+}
+
+// From yields the start and the end of each range, without the keys below "from".
+func (s Spans) From(from string) iter.Seq2[string, string] {
+	return func(yield func(start, end string) bool) {
+		for _, r := range s {
+			if r.reachesBeyond(from) && !yield(max(from, r.start), r.end) {
+				return
+			}
+		}
+	}
 }

@@ -60,6 +60,9 @@ type Step struct {
 	Participants           []partition.Hash
 	ThenOthers, ElseOthers Others
 
+	// Flush makes a TxnPrepare delete the keys in the ranges of its CompareCount comparisons, and compare nothing (X62).
+	Flush bool
+
 	// FrozenMs is the time at which a part runs if it was prepared under its own [Freeze]. The shard sets it when it
 	// stores the part, because the freeze may end before the part does.
 	FrozenMs uint64
@@ -164,6 +167,9 @@ func (c *Command) checkStep() error {
 	if !c.Kind.HasBranches() {
 		return nil
 	}
+	if c.IsFlush() && (c.Kind != TxnPrepare || c.checkTxn() != nil || len(c.Counts()) < len(c.Writes)) {
+		return errors.New("only a TxnPrepare can flush, and it then has nothing but ranges")
+	}
 	if err := c.checkTxn(); err != nil || !c.AsBatch {
 		return err
 	}
@@ -224,7 +230,7 @@ func (c *Command) appendStep(b []byte) []byte {
 	if s == nil {
 		return append(b, flags)
 	}
-	flags |= bitIf(s.Commit, commitBit) | bitIf(s.Else, elseBit)
+	flags |= bitIf(s.Commit || s.Flush, commitBit) | bitIf(s.Else, elseBit)
 	flags |= bitIf(s.ThenOthers.Refused, thenRefusedBit) | bitIf(s.ElseOthers.Refused, elseRefusedBit)
 	flags |= bitIf(s.ThenOthers.HasOps, thenOpsBit) | bitIf(s.ElseOthers.HasOps, elseOpsBit)
 	b = s.appendTo(append(b, flags))
@@ -265,6 +271,9 @@ func (d *Decoder) step(c *Command) {
 	}
 	s := d.Buffers.newStep()
 	*s = Step{Attempt: d.attempt(), Hash: d.hash(), Commit: flags&commitBit != 0, Else: flags&elseBit != 0}
+	if c.Kind == TxnPrepare { // The two fields share a bit.
+		s.Flush, s.Commit = s.Commit, false
+	}
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
 		s.Participants = append(s.Participants, d.hash())
 	}

@@ -33,17 +33,25 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	if locked != nil && locked.key == string(c.Key) {
 		return m.refuseLocked(locked), nil
 	}
-	found, err := m.first(c.Key, end, limit+1, bytesLeft)
-	if err != nil {
-		return effect.Outcome{}, err
-	}
-	out := effect.Outcome{Applied: true}
-	if locked != nil {
-		if len(found) == 0 {
-			return m.refuseLocked(locked), nil
-		}
+	out, found, err := m.deleteFirst(c.Key, end, limit, bytesLeft)
+	switch {
+	case err != nil || locked == nil || out.ResumeKey != "":
+	case found == 0:
+		return m.refuseLocked(locked), nil
+	default:
 		out.ResumeKey = locked.key
 	}
+	return out, err
+}
+
+// deleteFirst removes records from the start of [start, end), until it has reached the limit of records or of bytes.
+// If some are left, the outcome has a ResumeKey. The number is zero if the range had none.
+func (m *Machine) deleteFirst(start, end []byte, limit, bytesLeft int) (effect.Outcome, int, error) {
+	found, err := m.first(start, end, limit+1, bytesLeft)
+	if err != nil {
+		return effect.Outcome{}, 0, err
+	}
+	out := effect.Outcome{Applied: true}
 	for i := range found {
 		if i == limit || bytesLeft <= 0 {
 			out.ResumeKey = string(found[i].key)
@@ -54,14 +62,14 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 			out.Deleted++
 		}
 		if err := (counting{m}).omitted(found[i].key, found[i].omittedBytes); err != nil {
-			return effect.Outcome{}, err
+			return effect.Outcome{}, 0, err
 		}
-		removal := effect.Change{Key: found[i].key, Deleted: true, Replaced: &found[i].record, Kind: c.Kind}
+		removal := effect.Change{Key: found[i].key, Deleted: true, Replaced: &found[i].record, Kind: command.DeleteRange}
 		if _, err := (records{m}).Write(removal); err != nil {
-			return effect.Outcome{}, err
+			return effect.Outcome{}, 0, err
 		}
 	}
-	return out, nil
+	return out, len(found), nil
 }
 
 type foundRecord struct {

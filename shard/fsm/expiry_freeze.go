@@ -78,7 +78,7 @@ func (m *Machine) meetFreezes(c *command.Command) (refused bool, err error) {
 	freezes := m.state.Freezes
 	m.frozen = freezeClock{} // A transaction in pieces comes here a second time, with all its keys.
 	switch {
-	case freezes == "":
+	case freezes == "", c.IsFlush():
 		return false, nil
 	case isRemoval(*c) || (len(c.Writes) > 0 && !slices.ContainsFunc(c.Writes, isNoRemoval)):
 		m.frozen.followsKeys = true

@@ -65,7 +65,7 @@ func (m *Machine) newPart(c *command.Command, data []byte, preparedMs uint64, l 
 	p := &Part{Attempt: c.Step.Attempt, PreparedMs: preparedMs, Hash: partition.Of(c.Writes[0].Key), data: data, level: l}
 	p.nowMs = cmp.Or(c.Step.FrozenMs, preparedMs)
 	if len(c.Counts()) > 0 {
-		p.Hash, p.spans = c.Step.Hash, c.Spans()
+		p.Hash, p.spans, p.IsFlush = c.Step.Hash, c.Spans(), c.IsFlush()
 	}
 	return p, m.findLocks(p, c)
 }

@@ -19,6 +19,9 @@ func (m *Machine) conflict(c *command.Command) *lock {
 	if !m.hasParts() {
 		return nil
 	}
+	if l := m.flushLockOn(c); l != nil || c.IsFlush() {
+		return l
+	}
 	for key, changes := range c.Accesses() {
 		if l := m.lockOn(key, changes); l != nil {
 			return l

@@ -180,13 +180,20 @@ func isWrite(c command.Command) bool { return c.Kind.IsWrite() }
 
 // firstRangeLock returns a lock for the first key of [start, end) that lies in a locked range, or nil.
 func (m *Machine) firstRangeLock(start, end []byte) (first *lock) {
-	to := string(end)
 	for _, p := range m.txns.table.ranged {
-		if key, found := p.spans.First(string(start)); found && keyspace.Below(key, to) && (first == nil || key < first.key) {
-			first = &lock{key: key[:min(len(key), command.MaxKey)], part: p, isBound: true}
+		if l := p.rangeLockIn(string(start), string(end)); l != nil && (first == nil || l.key < first.key) {
+			first = l
 		}
 	}
 	return first
+}
+
+// rangeLockIn returns a lock for the first key of [start, end) that lies in a range of the part, or nil.
+func (p *Part) rangeLockIn(start, end string) *lock {
+	if key, found := p.spans.First(start); found && keyspace.Below(key, end) {
+		return &lock{key: key[:min(len(key), command.MaxKey)], part: p, isBound: true}
+	}
+	return nil
 }
 
 // endOfRange returns the exclusive end of a compared range. A CompareRange holds the inclusive one.

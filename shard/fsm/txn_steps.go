@@ -107,7 +107,11 @@ func (m *Machine) applyStep(c *command.Command, index uint64) (out effect.Outcom
 // change, so a retry simply computes the results again.
 func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, error) {
 	t := &m.txns
-	if p := t.table.prepared[c.Step.ID]; p != nil {
+	switch p := t.table.prepared[c.Step.ID]; {
+	case p == nil:
+	case p.IsFlush:
+		return m.confirmFlush(p), nil
+	default:
 		return m.evaluatePart(p, (*effect.Evaluator).Prepare)
 	}
 	if stored, known := m.lookupRetry(c); known {
@@ -137,6 +141,9 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	t.fresh = append(t.fresh, p)
 	if c.Session.Client != 0 {
 		m.sessions.record(c, &effect.Outcome{Applied: true}, index, m.state.Time)
+	}
+	if p.IsFlush {
+		return m.confirmFlush(p), nil
 	}
 	return m.try(c)
 }
@@ -268,9 +275,14 @@ func (m *Machine) finish(step *command.Step) (effect.Outcome, error) {
 	if p == nil {
 		return effect.Outcome{Applied: true}, nil
 	}
+	if p.IsFlush && step.Commit {
+		if done, err := m.deleteFlushed(p); !done {
+			return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, err
+		}
+	}
 	m.txns.table.finishPart(p)
 	m.txns.finished = append(m.txns.finished, p)
-	if !step.Commit {
+	if !step.Commit || p.IsFlush {
 		return effect.Outcome{Applied: true}, nil
 	}
 	return m.evaluatePart(p, func(e *effect.Evaluator, c *command.Command) (effect.Outcome, error) {

@@ -44,8 +44,10 @@ type Txns struct {
 	commits   map[command.TxnID]*Decision
 	aborts    map[command.TxnID]*Decision
 
-	// ranged has the prepared transactions that lock ranges, oldest first. Readers never wait for those locks.
+	// ranged has the prepared transactions that lock ranges, oldest first. Readers wait only for those of flushes.
 	ranged []*Part
+	// flushes has the parts with IsFlush that still hold their locks.
+	flushes []*Part
 }
 
 // Part is this shard's part of a prepared transaction over several shards. It holds the operations to run here, and
@@ -56,16 +58,20 @@ type Part struct {
 	PreparedMs uint64
 	// Hash is a hash of this shard. It is that of one of the transaction's keys, unless the part has a range.
 	Hash partition.Hash
+	// IsFlush says that the part deletes the keys in its ranges, on which it holds an exclusive lock (X62).
+	IsFlush bool
 
 	data     []byte        // the encoded TxnPrepare, as the engine stores it
 	locks    []lock        // sorted by key
-	spans    command.Spans // the ranges on which the part holds a shared lock
+	spans    command.Spans // the ranges on which the part holds a lock
 	released atomic.Bool
 
 	// Only the goroutine that applies the shard's entries may use the following fields.
 	persisted, finished bool
 	level               level.Level // the shard's feature level when the transaction was prepared
 	nowMs               uint64      // the time at which it runs: PreparedMs, or that of its freeze
+	// emptyBelow saves a flush from passing the tombstones of its earlier steps. No outcome depends on it.
+	emptyBelow string
 }
 
 // lock is the lock that a prepared transaction holds on one key.
@@ -120,6 +126,9 @@ func (p *Part) locksFrom(start string) []lock {
 
 // excludingReaders returns the part's first lock in [start, end) that blocks reads, or nil.
 func (p *Part) excludingReaders(start, end string, nowMs uint64) *lock {
+	if p.IsFlush {
+		return p.rangeLockIn(start, end)
+	}
 	locks := p.locksFrom(start)
 	for i := 0; i < len(locks) && keyspace.Below(locks[i].key, end); i++ {
 		if locks[i].excludesReaders(nowMs) {
@@ -177,6 +186,11 @@ func (t *Txns) BlockingRead(key []byte, nowMs uint64, into []Blocker) []Blocker 
 	for l := t.locks[string(key)]; l != nil; l = l.next {
 		if l.excludesReaders(nowMs) {
 			into = append(into, l.blocker())
+		}
+	}
+	for _, p := range t.flushes {
+		if p.spans.Contains(string(key)) {
+			into = append(into, Blocker{Part: p, Hash: p.Hash, key: key})
 		}
 	}
 	return into
@@ -306,6 +320,9 @@ func (t *Txns) addPart(p *Part) {
 	if len(p.spans) > 0 {
 		t.ranged = append(t.ranged, p)
 	}
+	if p.IsFlush {
+		t.flushes = append(t.flushes, p)
+	}
 	t.prepared[p.ID] = p
 	t.countBytes(p, p.Bytes())
 	t.locked.Store(true)
@@ -341,6 +358,7 @@ func (t *Txns) release(finished []*Part) {
 		p.released.Store(true)
 	}
 	t.parts = slices.DeleteFunc(t.parts, (*Part).Released)
+	t.flushes = slices.DeleteFunc(t.flushes, (*Part).Released)
 	t.locked.Store(len(t.parts) > 0)
 }
 

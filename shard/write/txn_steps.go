@@ -41,7 +41,8 @@ func stepCommand(r *kvpb.Request) (c command.Command, ok bool) {
 		return c, ok
 	case *kvpb.Request_TxnPrepare:
 		m := call.TxnPrepare
-		return partCommand(command.TxnPrepare, m.GetPart(), &command.Step{Attempt: AttemptOf(m.GetAttempt()), Hash: partition.Hash(m.GetHash())})
+		step := &command.Step{Attempt: AttemptOf(m.GetAttempt()), Hash: partition.Hash(m.GetHash()), Flush: m.GetFlush()}
+		return partCommand(command.TxnPrepare, m.GetPart(), step)
 	case *kvpb.Request_TxnDecide:
 		return partCommand(command.TxnDecide, call.TxnDecide.GetPart(), decideStep(call.TxnDecide))
 	case *kvpb.Request_TxnFinish:

@@ -61,6 +61,12 @@ func (s *Session) TransactionJob(t *Transaction) (*Job, commands.Reply) {
 	return j, reply
 }
 
+// StepJob returns the job of one command outside MULTI, and the function that writes its reply.
+func (s *Session) StepJob(step Step) (*Job, commands.Reply) {
+	t := &Transaction{Steps: []Step{step}}
+	return s.newJob(nil, t.Steps, t.runSteps, func(w *wire.Writer, _ []*kvpb.Response) { step.Reply(w, t.Steps[0].Responses) })
+}
+
 func (t *Transaction) runSteps(j *Job) error {
 	for i := range t.Steps {
 		if t.Monitored != nil {

@@ -1,13 +1,13 @@
 package resp
 
 import (
-	"fmt"
-
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -30,11 +30,11 @@ type flushed struct {
 	ranges []keyspace.Range
 }
 
-// flush implements FLUSHDB and FLUSHALL. Outside MULTI and scripts it deletes the keys in several requests, and so is
-// not atomic: concurrent writes may survive.
+// flush implements FLUSHDB and FLUSHALL. In MULTI or a script it deletes each key in the job's commit. Otherwise it
+// is a transaction of its own, which may have any number of keys (X62).
 //
-// It replies only when the deletion is complete, even with the option ASYNC. If it replied sooner, other routers
-// would still show the keys, and the ongoing deletion could remove what the client writes next.
+// It replies only when the deletion is complete, even with the option ASYNC, because the client's next command would
+// have to wait for that.
 func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 	if len(args) > 2 || (len(args) == 2 && wire.Lower(args[1]) != "async" && wire.Lower(args[1]) != "sync") {
 		w.Fail(commands.ErrSyntax)
@@ -55,16 +55,26 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 		w.OK()
 		return
 	}
-	if err := l.deleteSpans(what.prefix, spans); err != nil {
-		l.effect.Err = err
-		// If the connection guarantees the order of its commands, set inDoubt, which keeps all further commands from
-		// running. A request of the failed deletion may still reach a shard, and would delete what those commands
-		// write.
-		l.conn.batch.order.inDoubt = l.conn.batch.order.on
-		w.Refuse(fmt.Errorf("UNKNOWN some keys may have been deleted, for the others: %w", commands.ReplyError(err)))
-		return
+	switch d := l.deleteSpans(what.prefix, spans); {
+	case d == nil:
+		w.OK()
+	case d.Limit == string(redislimit.Level):
+		l.flushAsJob(args)
+	default:
+		l.effect.Err = kvpb.Error(d)
+		// A flush in doubt may still commit, and would delete what the connection's next commands write.
+		l.conn.batch.order.inDoubt = l.conn.batch.order.on && d.Kind != kvpb.Kind_KIND_REFUSED
+		w.Refuse(commands.ErrorOf(d))
 	}
-	w.OK()
+}
+
+// flushAsJob serves a flush below level.Flushes, with the limits that it has in a script. The job replies and is audited.
+func (l *listing) flushAsJob(args [][]byte) {
+	c := l.conn
+	l.effect = nil
+	step := eval.ListingStep(invocation{c.last.Load(), args}.inJob(), l.database, c.writer.Proto)
+	c.addPlan(c.planJob(c.jobs.StepJob(step)), 0)
+	c.executeBatch()
 }
 
 // permitFlush returns the key ranges to delete, or the error reply. Database 0 of the root namespace also holds the
@@ -94,19 +104,13 @@ func prefixSpan(prefix []byte) guard.Span {
 }
 
 // deleteSpans deletes the keys in the spans, which all have the prefix.
-func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) error {
+func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) *kvpb.ErrorDetail {
 	c := l.conn
 	if c.tracker != nil {
 		c.tracker.Flush()
 	}
-	ctx, store := guard.Trusted(c.ctx), c.server.config.Store
 	if len(prefix) == 0 {
 		c.server.config.Log.Warn("deleting all keys for FLUSHALL or FLUSHDB", "client", c.net.RemoteAddr())
 	}
-	for _, s := range spans {
-		if err := store.DeleteRange(ctx, &kvpb.DeleteRangeRequest{Start: s.Start, End: s.End}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return c.server.config.Store.Flush(c.ctx, rangesOf(spans))
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -20,8 +21,8 @@ func (withoutRanges) Scan(context.Context, *kvpb.ScanRequest, func(*kvpb.Record)
 	return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "too many scans")
 }
 
-func (withoutRanges) DeleteRange(context.Context, *kvpb.DeleteRangeRequest) error {
-	return kvpb.Errorf(kvpb.Reason_REASON_DEADLINE_PASSED, "no answer")
+func (withoutRanges) Flush(context.Context, []keyspace.Range) *kvpb.ErrorDetail {
+	return kvpb.Detail(kvpb.Reason_REASON_DEADLINE_PASSED, "no answer")
 }
 
 func TestATransactionWhoseScanFailsWritesNothing(t *testing.T) {
@@ -60,7 +61,7 @@ func TestAFlushInAScriptDeletesAllKeysOrNone(t *testing.T) {
 	}
 }
 
-// A step of the flush could still arrive, and delete an acknowledged write.
+// The flush could still commit, and delete an acknowledged write.
 func TestNoOrderedCommandFollowsAFlushInDoubt(t *testing.T) {
 	m := resptest.NewStore()
 	c := resptest.Dial(t, withoutRanges{m}, resptest.InShop)

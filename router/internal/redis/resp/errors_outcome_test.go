@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -30,8 +31,8 @@ func newFailingWrites(reason kvpb.Reason) failingWrites {
 	}), reason}
 }
 
-func (f failingWrites) DeleteRange(context.Context, *kvpb.DeleteRangeRequest) error {
-	return kvpb.Errorf(f.reason, "planned")
+func (f failingWrites) Flush(context.Context, []keyspace.Range) *kvpb.ErrorDetail {
+	return kvpb.Detail(f.reason, "planned")
 }
 
 func TestAWriteGetsUNKNOWNExactlyIfItMayHaveTakenEffect(t *testing.T) {
@@ -65,6 +66,6 @@ func TestAWriteGetsUNKNOWNExactlyIfItMayHaveTakenEffect(t *testing.T) {
 	}
 }
 
-func TestAFlushThatEndsEarlyIsUNKNOWN(t *testing.T) {
-	resptest.Exchange(t, resptest.Dial(t, newFailingWrites(kvpb.Reason_REASON_NO_QUORUM), nil), "flushall; select 1; flushdb", "-UNKNOWN +OK -UNKNOWN")
+func TestARefusedFlushMayBeRepeated(t *testing.T) {
+	resptest.Exchange(t, resptest.Dial(t, newFailingWrites(kvpb.Reason_REASON_BUSY), nil), "flushall; select 1; flushdb", "-TRYAGAIN +OK -TRYAGAIN")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
 	"github.com/miruvor/miruvor/router/routing/transact"
@@ -14,9 +15,8 @@ type Store interface {
 	execute.Store
 	// Scan passes records to the callback in key order, until the callback returns false.
 	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
-	// DeleteRange deletes the keys in the request's range. It deletes a limited number at a time, so it is not
-	// atomic.
-	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
+	// Flush deletes all keys of the ranges at one moment, however many they are. It checks no permissions.
+	Flush(ctx context.Context, ranges []keyspace.Range) *kvpb.ErrorDetail
 	// StartInternal sends a request like Start, but leaves all permission checks to the caller. This lets the scripts
 	// of different users share a request. The request's keys must have one partition hash. Of the options, only
 	// o.Until, o.FailFast and o.CostlyFor apply.

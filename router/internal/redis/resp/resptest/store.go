@@ -170,9 +170,12 @@ func (s *Store) Scan(_ context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Re
 	return nil
 }
 
-func (s *Store) DeleteRange(_ context.Context, r *kvpb.DeleteRangeRequest) error {
-	for _, record := range s.Data.Scan(&kvpb.ScanRequest{Prefix: r.Prefix, Start: r.Start, End: r.End, KeysOnly: true}) {
-		s.Data.Do(&kvpb.Request{Call: &kvpb.Request_Delete{Delete: &kvpb.DeleteRequest{Key: record.Key}}})
+// Flush deletes key by key. The tests of package router cover the real steps.
+func (s *Store) Flush(_ context.Context, ranges []keyspace.Range) *kvpb.ErrorDetail {
+	for _, r := range ranges {
+		for _, record := range s.Data.Scan(&kvpb.ScanRequest{Start: r.Start, End: r.End, KeysOnly: true}) {
+			s.Data.Do(&kvpb.Request{Call: &kvpb.Request_Delete{Delete: &kvpb.DeleteRequest{Key: record.Key}}})
+		}
 	}
 	return nil
 }
