@@ -25,6 +25,7 @@ func (r *Request) scanPage() {
 	if err != nil {
 		r.found = r.failedRead(err)
 	} else {
+		r.stamp.addTo(page, r.shard(), r.Call.GetScanPage())
 		r.found = &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}}
 	}
 	finishReads([]*Request{r})
@@ -46,6 +47,7 @@ func (r *Request) readPage(from engine.FixedView, ask *kvpb.ScanPageRequest, at 
 		return nil, err
 	}
 	b, r.reservation.used = r.newPageBuilder(ask), 0
+	b.stamp.restart()
 	b.chunks = &rowsWithChunks{Iterator: it, lower: lower, upper: upper}
 	return b.read(b.chunks, at)
 }
@@ -128,6 +130,8 @@ type pageBuilder struct {
 	rows    int
 	// chunks is nil unless the iterator reaches the chunks of strings.
 	chunks *rowsWithChunks
+	// stamp is that of the shard whose row is added.
+	stamp *pageStamp
 
 	untilMs uint64 // zero before the iterator's first report
 	// reported is the first key that the iterator has reported after that time.
@@ -135,7 +139,9 @@ type pageBuilder struct {
 }
 
 func (r *Request) newPageBuilder(ask *kvpb.ScanPageRequest) pageBuilder {
-	return pageBuilder{request: r, ask: ask, page: &kvpb.ScanPageResponse{}, limit: bound(ask.Limit, maxPageRecords), room: bound(ask.MaxBytes, maxPageBytes)}
+	return pageBuilder{
+		request: r, ask: ask, page: &kvpb.ScanPageResponse{}, limit: bound(ask.Limit, maxPageRecords), room: bound(ask.MaxBytes, maxPageBytes), stamp: r.stamp,
+	}
 }
 
 func (b *pageBuilder) full() bool {
@@ -145,6 +151,9 @@ func (b *pageBuilder) full() bool {
 // reserveRow reserves memory for adding one row to the scan page. It returns false if no memory is free. The caller
 // then ends the page early, or waits for memory if the page is still empty.
 func (b *pageBuilder) reserveRow(key, value []byte) bool {
+	if b.ask.OnlyStamps {
+		return true
+	}
 	bytes := len(value)
 	if b.ask.KeysOnly {
 		bytes = 0
@@ -162,10 +171,11 @@ func (b *pageBuilder) add(key, value []byte, at readTime) error {
 	page.Last = append(page.Last[:0], keys.UserKey(key)...)
 	record, err := keys.ParseRecord(value)
 	b.request.noteExpiry(page.Last, &record, at)
+	b.stamp.note(&record, at)
 	switch err := cmp.Or(err, at.check(page.Last, &record)); {
 	case err != nil:
 		return err
-	case record.Expired(at.shard):
+	case record.Expired(at.shard), ask.OnlyStamps:
 		return nil
 	case record.IsCollection() && !ask.KeysOnly && !ask.WithTypes:
 		return kvpb.Error(write.ScanMetCollection(page.Last, record.Type))

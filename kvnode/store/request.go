@@ -42,6 +42,7 @@ type Request struct {
 	page    *feed.Page
 	merged  *mergedPage
 	txnRead *txnRead
+	stamp   *pageStamp
 	// reaps is the command that removes the expired hash fields which a read has met (see noteExpiry).
 	reaps *command.Command
 	wait  *lockWait // nil until the request has run into a transaction's lock

@@ -32,6 +32,8 @@ func (r *Request) readMergedPage(ask *kvpb.ScanPageRequest) *kvpb.ScanPageRespon
 	for i := range r.merged.shards {
 		if one := &r.merged.shards[i]; one.view == nil {
 			page.LeftOut = append(page.LeftOut, uint64(one.shard))
+		} else {
+			one.stamp.addTo(page, one.shard, ask)
 		}
 	}
 	r.merged.releaseViews()
@@ -77,6 +79,7 @@ func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageRe
 		if !b.reserveRow(c.key, c.it.Value()) {
 			break
 		}
+		b.stamp = c.one.stamp
 		err := b.add(c.key, c.it.Value(), c.one.at)
 		if b.request.reaps != nil {
 			b.request.reaps, err = nil, errUndecided

@@ -46,6 +46,7 @@ type pageShard struct {
 	term  uint64 // term is the Raft term in which the shard's leadership was confirmed. It is 0 for a stale read.
 	// removals is nil unless a read of counters asks for them.
 	removals *kvpb.Removals
+	stamp    *pageStamp
 }
 
 // workerScans prepares one worker's shards for scan pages that cover several shards. It checks that these shards may
@@ -144,6 +145,8 @@ func (ws *workerScans) admitShards(r *Request) {
 			at := h.time.Load()
 			one.retainView(ask, h.withFreezes(at, at))
 			ws.worker.refreshFollowers(h, ask.Stale)
+		case h.raft.Leads() && ask.GetUnconfirmed() && h.locks.Loaded(): // X23
+			one.retainView(ask, h.readTime(readTime{}).of(r.Call))
 		case h.raft.Leads():
 			one.needsRound = true
 			needsRound = true
@@ -200,7 +203,7 @@ func (ws *workerScans) confirmShards(r *Request) {
 // checked, as in worker.confirm. "ask" is nil for a read of counters, whose locks only the reader checks.
 func (p *pageShard) retainView(ask *kvpb.ScanPageRequest, at readTime) {
 	h := p.replica
-	p.locks, p.at = h.locks, at
+	p.locks, p.at, p.stamp = h.locks, at, newPageStamp(h, ask)
 	if h.end.Load() != nil || (ask != nil && p.isLocked(ask)) {
 		return
 	}

@@ -415,6 +415,7 @@ func (w *worker) confirm(q *shard.Read) {
 	if r.txnRead != nil {
 		*r.txnRead = txnRead{version: h.version.Load(), locks: h.locks}
 	}
+	r.stamp = newPageStamp(h, r.Call.GetScanPage())
 	if !h.locks.Locked() || !w.locks.holdRead(r) {
 		w.retainView(r)
 	}

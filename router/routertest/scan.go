@@ -26,7 +26,8 @@ func (c *Cluster) mergedPage(store ident.StoreID, target *shard, r *kvpb.Request
 	page := &kvpb.ScanPageResponse{Merged: true, LeftOut: leftOut}
 	var records []*kvpb.Record
 	for _, s := range shards {
-		records = append(records, s.data.Range(ask)...)
+		own, stamps := s.data.Range(ask)
+		records, page.Stamps = append(records, own...), append(page.Stamps, stamps...)
 	}
 	slices.SortFunc(records, func(a, b *kvpb.Record) int { return bytes.Compare(a.Key, b.Key) })
 	if ask.Reverse {

@@ -81,6 +81,10 @@ const (
 // only the version of the latest deletion in each group (removals.go).
 const (
 	removalGroups = 1024
+	// A shard also remembers this much of the keys of its latest deletions, in 8 KiB. More deletions than that between
+	// the two reads of a small scan make it start again.
+	latestRemovals  = 64
+	removalKeyBytes = 119
 )
 
 // This limit applies while log entries are applied (run.go).

@@ -1,8 +1,12 @@
 package fsm
 
 import (
+	"bytes"
 	"hash/crc32"
+	"sync"
 	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
 )
 
 // The type "removals" remembers roughly when each key was last deleted, as an upper bound on the deletion's version.
@@ -21,6 +25,26 @@ type removals struct {
 	// The array "groups" tells readers whether a key may have been deleted recently. Each element is an upper bound on
 	// the version of its group's latest deletion. The pointer is nil before the first deletion.
 	groups atomic.Pointer[[removalGroups]atomic.Uint64]
+
+	// A range has keys of all groups, so its readers need the keys of the latest deletions (B50).
+	mu sync.Mutex
+	// latest is a ring, in which "count" deletions have been written. It is nil before the first.
+	latest *[latestRemovals]removal
+	count  uint
+	// forgotten is the version of the last deletion that has left the ring.
+	forgotten uint64
+}
+
+// removal is one deletion. It has only the beginning of a long key.
+type removal struct {
+	version uint64
+	length  uint8
+	key     [removalKeyBytes]byte
+}
+
+func (r *removal) mayLieIn(keys keyspace.Range) bool {
+	key := r.key[:r.length]
+	return keys.Contains(key) || (len(key) == removalKeyBytes && bytes.HasPrefix(keys.Start, key))
 }
 
 func groupOf(key []byte) uint32 { return crc32.ChecksumIEEE(key) % removalGroups }
@@ -32,6 +56,16 @@ func (r *removals) note(key []byte, version uint64) {
 		r.groups.Store(new([removalGroups]atomic.Uint64))
 	}
 	r.groups.Load()[groupOf(key)].Store(version)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.latest == nil {
+		r.latest = new([latestRemovals]removal)
+	}
+	oldest := &r.latest[r.count%latestRemovals]
+	r.forgotten = oldest.version
+	oldest.version, oldest.length = version, uint8(copy(oldest.key[:], key))
+	r.count++
 }
 
 func (r *removals) last(key []byte) uint64 {
@@ -40,4 +74,17 @@ func (r *removals) last(key []byte) uint64 {
 		return r.start
 	}
 	return max(r.start, groups[groupOf(key)].Load())
+}
+
+// LastRemovalIn is like [Txns.LastRemoval] for all keys in [start, end). An empty end means no limit.
+func (t *Txns) LastRemovalIn(start, end []byte) uint64 {
+	r, keys := &t.removals, keyspace.Between(start, end)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for age := range min(r.count, latestRemovals) {
+		if one := &r.latest[(r.count-1-age)%latestRemovals]; one.mayLieIn(keys) {
+			return one.version
+		}
+	}
+	return max(r.start, r.forgotten)
 }

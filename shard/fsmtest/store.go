@@ -106,7 +106,11 @@ func (s *Store) scanPage(call *kvpb.Request) *kvpb.Response {
 		return kvpb.ErrorResponse(write.FrozenError(s.shard.id))
 	}
 	size := 0
+	page.Stamps = s.stamps(r, write.FrozenTime(call, freezes))
 	for record := range s.records(r, write.FrozenTime(call, freezes)) {
+		if r.OnlyStamps {
+			break
+		}
 		if (r.Limit > 0 && len(page.Records) == int(r.Limit)) || (r.MaxBytes > 0 && size >= int(r.MaxBytes)) {
 			page.More = true
 			break
@@ -139,10 +143,28 @@ func (s *Store) Scan(r *kvpb.ScanRequest) []*kvpb.Record {
 }
 
 // Range returns all records in the key range of a request, ignoring the request's limits.
-func (s *Store) Range(r *kvpb.ScanPageRequest) []*kvpb.Record {
+// It adds the stamp of the whole range if the request asks for one.
+func (s *Store) Range(r *kvpb.ScanPageRequest) ([]*kvpb.Record, []*kvpb.PageStamp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Collect(s.records(r, 0))
+	if r.OnlyStamps {
+		return nil, s.stamps(r, 0)
+	}
+	return slices.Collect(s.records(r, 0)), s.stamps(r, 0)
+}
+
+// stamps ignores expired records, unlike a real store.
+func (s *Store) stamps(r *kvpb.ScanPageRequest, frozenMs uint64) []*kvpb.PageStamp {
+	if !r.WithStamps {
+		return nil
+	}
+	state := s.shard.machine.State()
+	stamp := &kvpb.PageStamp{Shard: uint64(s.shard.id), Version: state.Version(), Stamp: s.shard.machine.Txns().LastRemovalIn(r.Start, r.End)}
+	for record := range s.records(&kvpb.ScanPageRequest{Start: r.Start, End: r.End, KeysOnly: true}, frozenMs) {
+		stamp.Stamp = max(stamp.Stamp, record.Version)
+		stamp.Records++
+	}
+	return []*kvpb.PageStamp{stamp}
 }
 
 // records yields the unexpired records in the key range of a request, at the time frozenMs unless that is zero.

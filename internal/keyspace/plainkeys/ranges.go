@@ -21,7 +21,7 @@ func (k *Keyspace) Scan(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error
 		return scan(r, send)
 	}
 	if parts, divided := k.Divide(r.Prefix, r.Start, r.End); divided {
-		return scanParts(parts, r, send, scan)
+		return ScanParts(parts, r, send, scan)
 	}
 	r.Prefix, r.Start, r.End = k.fullBounds(r.Prefix, r.Start, r.End)
 	err := scan(r, func(m *kvpb.ScanResponse) error {
@@ -133,7 +133,8 @@ func (k *Keyspace) Divide(prefix, start, end []byte) (parts []keyspace.Range, di
 	return whole.Within(keyspace.Keyspace{}.Ranges()), true
 }
 
-func scanParts(parts []keyspace.Range, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error, scan ScanFunc) error {
+// ScanParts runs one scan over several ascending ranges of stored keys, in place of the request's own. It may reorder them.
+func ScanParts(parts []keyspace.Range, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error, scan ScanFunc) error {
 	if r.Reverse {
 		slices.Reverse(parts)
 	}

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/routing/cut"
@@ -48,23 +49,27 @@ func (s *Service) renewIfDue(c *cut.Cut) {
 	}
 }
 
-// scanPinned runs a scan of a cut or a snapshot, which it renews while the scan is open (B40).
+// scanPinned runs a scan of a client's cut or snapshot.
+func (s *Service) scanPinned(call calls.Call, c *cut.Cut, r *kvpb.ScanRequest, send Sender, scan plainkeys.ScanFunc) error {
+	mayIdle := func(waited time.Duration) bool { return waited < LongSendTimeout }
+	return s.whileRenewing(c, mayIdle, send, func(send func(*kvpb.ScanResponse) error) error { return call.Keys.Scan(r, send, scan) })
+}
+
+// whileRenewing runs a scan of a cut or a snapshot, which it renews while the scan is open (B40).
 //
 // The router cannot tell a client that has stopped from one that works through its buffers. If it ended the scan, the
-// pins could expire before the client resumes. So it waits for up to LongSendTimeout, unless the pins are gone.
-func (s *Service) scanPinned(
-	call calls.Call, c *cut.Cut, r *kvpb.ScanRequest, send Sender, scan func(*kvpb.ScanRequest, func(*kvpb.ScanResponse) error) error,
-) error {
+// pins could expire before the client resumes. So it waits as long as mayIdle allows, unless the pins are gone.
+func (s *Service) whileRenewing(c *cut.Cut, mayIdle func(time.Duration) bool, send Sender, scan func(func(*kvpb.ScanResponse) error) error) error {
 	done := make(chan struct{})
 	defer close(done)
 	go s.renewUntil(c, done)
 	mayWait := func(waited time.Duration) bool {
-		return waited < LongSendTimeout && !s.awaitSteps(c.Renewals(time.Now().Add(s.calls.DefaultTimeout)))
+		return mayIdle(waited) && !s.awaitSteps(c.Renewals(time.Now().Add(s.calls.DefaultTimeout)))
 	}
-	return call.Keys.Scan(r, func(m *kvpb.ScanResponse) error {
+	return scan(func(m *kvpb.ScanResponse) error {
 		s.renewIfDue(c) // Short scans of one shard must keep the others too.
 		return send(m, mayWait)
-	}, scan)
+	})
 }
 
 func (s *Service) renewUntil(c *cut.Cut, done <-chan struct{}) {

@@ -6,6 +6,7 @@
 //	the calls that are one request      service.go; getrange.go
 //	BatchGet, also of one moment        batchget.go
 //	Scan and DeleteRange                scan.go, package scan
+//	how a scan gets one state           scan_state.go
 //	Dump and Load                       collection_dump.go, collection_load.go
 //	cuts for backups                    cut.go, cut_changes.go, package cut
 //	snapshots for clients               snapshot.go, package cut

@@ -12,6 +12,8 @@ const (
 	// renewSnapshotsEvery is the same for a client's snapshot. A store keeps that for 35 s: the 30 s that applications
 	// may rely on, this interval, and the 2 s between a client's renewals (B33).
 	renewSnapshotsEvery = 3 * time.Second
+	// retryStateEvery is how often a scan asks for a snapshot while the stores have no room for it.
+	retryStateEvery = 200 * time.Millisecond
 )
 
 // LongSendTimeout replaces the listener's timeout for a scan that cannot resume later: that of a cut, of a snapshot, or of

@@ -6,11 +6,12 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/scan"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // Sender sends a message of a scan. Whenever the client has not read it within the listener's timeout, mayWait can grant
-// another. That is nil for a scan of the live keys, which loses nothing by resuming.
+// another. That is nil unless the scan reads pins, which could expire before the client resumes.
 type Sender func(m *kvpb.ScanResponse, mayWait func(waited time.Duration) bool) error
 
 // The scanner checks the rights for scans and range deletions, because Redis's commands use it too.
@@ -24,13 +25,27 @@ var (
 	}
 )
 
-// Records runs a scan, and passes the records to the callback in batches.
+// Records runs a scan for a client that cannot continue in its state. It passes the records to the callback in batches.
 func (s *Service) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	return s.records(ctx, r, false, func(m *kvpb.ScanResponse, _ func(time.Duration) bool) error { return send(m) })
+}
+
+// ResumableRecords is like Records, but keeps the scan's state for a while after an error.
+func (s *Service) ResumableRecords(ctx context.Context, r *kvpb.ScanRequest, send Sender) error {
+	return s.records(ctx, r, true, send)
+}
+
+func (s *Service) records(ctx context.Context, r *kvpb.ScanRequest, resumable bool, send Sender) error {
 	call, d := scanLive.Admit(ctx, s.calls, r)
 	if d != nil {
 		return kvpb.Error(d)
 	}
-	return call.Keys.Scan(r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	if !r.Loose && r.Stale == nil {
+		one := &stateScan{service: s, call: call, divide: scan.Divide(call.Keys, r), send: send, resumable: resumable, remedy: looseRemedy}
+		return one.run(r.State)
+	}
+	sendNow := func(m *kvpb.ScanResponse) error { return send(m, nil) }
+	return call.Keys.Scan(r, sendNow, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 		return s.config.Scanner.Send(call.Context, r, send)
 	})
 }

@@ -53,7 +53,40 @@ func (s *Service) CreateSnapshot(ctx context.Context, r *kvpb.CreateSnapshotRequ
 			return nil, err
 		}
 	}
-	made := s.makeCut(ctx, cut.Config{Snapshot: snapshot}, time.Now().Add(min(maxCutTime, time.Until(s.calls.Deadline(ctx)))))
+	c, err := s.takeSnapshot(ctx, snapshot, time.Now().Add(min(maxCutTime, time.Until(s.calls.Deadline(ctx)))))
+	if err != nil {
+		return nil, err
+	}
+	response := &kvpb.CreateSnapshotResponse{Token: c.Token()}
+	if origin != nil {
+		response.ResumeToken = origin.Token(c.Positions())
+	}
+	return response, nil
+}
+
+func prepareSnapshot(c calls.Call, r *snapshotCall) (d *kvpb.ErrorDetail) {
+	ranges, err := scan.Divide(c.Keys, &kvpb.ScanRequest{Prefix: r.Prefix, Start: r.Start, End: r.End}).Ranges(c.Context, "create_snapshot")
+	if err != nil {
+		return kvpb.DetailOf(err)
+	}
+	r.snapshot, r.shards, d = r.service.describeSnapshot(c, ranges)
+	return d
+}
+
+// describeSnapshot returns the caller's snapshot of some ascending ranges, and the number of its shards.
+func (s *Service) describeSnapshot(c calls.Call, ranges []*kvpb.SnapshotRange) (*cut.Snapshot, int, *kvpb.ErrorDetail) {
+	table, d := s.calls.Dispatcher.Routes()
+	if d != nil {
+		return nil, 0, d
+	}
+	snapshot := &cut.Snapshot{Keyspace: prefixOf(c.Keys), Ranges: ranges}
+	snapshot.Holder, snapshot.Owner = c.Caller.SnapshotHolder()
+	snapshot.Hashes = partition.OfKeys(snapshot.Bounds())
+	return snapshot, len(table.Overlapping(snapshot.Hashes)), nil
+}
+
+func (s *Service) takeSnapshot(ctx context.Context, snapshot *cut.Snapshot, deadline time.Time) (*cut.Cut, error) {
+	made := s.makeCut(ctx, cut.Config{Snapshot: snapshot}, deadline)
 	switch {
 	case made.Err != nil:
 		s.cuts.snapshots.WithLabelValues("failed").Inc()
@@ -68,27 +101,7 @@ func (s *Service) CreateSnapshot(ctx context.Context, r *kvpb.CreateSnapshotRequ
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
 	s.cuts.snapshotRenewals.begin(made.Cut.ID, time.Now()) // its first reads need no renewal
-	response := &kvpb.CreateSnapshotResponse{Token: made.Cut.Token()}
-	if origin != nil {
-		response.ResumeToken = origin.Token(made.Cut.Positions())
-	}
-	return response, nil
-}
-
-func prepareSnapshot(c calls.Call, r *snapshotCall) *kvpb.ErrorDetail {
-	ranges, err := scan.RangesOf(c.Context, c.Keys, r.CreateSnapshotRequest)
-	if err != nil {
-		return kvpb.DetailOf(err)
-	}
-	table, d := r.service.calls.Dispatcher.Routes()
-	if d != nil {
-		return d
-	}
-	r.snapshot = &cut.Snapshot{Keyspace: prefixOf(c.Keys), Ranges: ranges}
-	r.snapshot.Holder, r.snapshot.Owner = c.Caller.SnapshotHolder()
-	r.snapshot.Hashes = partition.OfKeys(r.snapshot.Bounds())
-	r.shards = len(table.Overlapping(r.snapshot.Hashes))
-	return nil
+	return made.Cut, nil
 }
 
 // sharedRests is the router's [cut.Rests].

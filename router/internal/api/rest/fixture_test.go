@@ -97,8 +97,10 @@ func (h *fixture) do(method, path, body string, header ...string) got {
 	}
 	defer answer.Body.Close()
 	read, err := io.ReadAll(answer.Body)
-	if err != nil {
-		h.t.Fatal(err)
+	// Only a scan that fails midway aborts its response, and it must.
+	mustAbort := h.failing != nil && answer.StatusCode == http.StatusOK && strings.HasPrefix(path, "/v1/scan")
+	if (err != nil) != mustAbort {
+		h.t.Fatalf("%s %s: reading the response gave %v", method, path, err)
 	}
 	g := got{answer.StatusCode, answer.Header, string(read)}
 	// Only a value may be stored by a cache, which must revalidate it by its ETag.

@@ -46,8 +46,9 @@ func (m *meter) count(r route, timeout time.Duration) http.Handler {
 		// Clear the write deadline until the response begins. HTTP/2 enforces the deadline even while nothing is
 		// being written, and would abort a request that takes long to execute.
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
+		// A scan that fails midway aborts its response with a panic.
+		defer func() { m.requests.WithLabelValues(name, strconv.Itoa(max(a.status, http.StatusOK))).Inc() }()
 		r.serve(a, request)
-		m.requests.WithLabelValues(name, strconv.Itoa(max(a.status, http.StatusOK))).Inc()
 	})
 }
 

@@ -21,7 +21,7 @@ func (h *handler) scan(w http.ResponseWriter, r *http.Request) {
 	scan := &kvpb.ScanRequest{
 		Prefix: q.bytes("prefix"), Start: q.bytes("start"), End: q.bytes("end"),
 		Limit: q.uint("limit"), Reverse: q.flag("reverse"), KeysOnly: q.flag("keys_only"), WithTypes: q.flagOr("with_types", true),
-		PageToken: q.token("page_token"), Stale: q.stale(),
+		PageToken: q.token("page_token"), Stale: q.stale(), Loose: q.flag("loose"),
 	}
 	if d := q.done(); d != nil {
 		refuse(w, d)
@@ -63,7 +63,8 @@ func (h *handler) reserveScanned(ctx context.Context, records []*kvpb.Record) (r
 //	],"next_page_token":"AQ..."}
 //
 // The client can continue the scan with next_page_token, which is absent at the end of the range. A failure midway is
-// reported in a field "error", because the HTTP status is already sent.
+// reported in a field "error", because the HTTP status is already sent. The response is then aborted, so that a client
+// which does not look for that field fails too.
 //
 // If asLines is set, the output is NDJSON: one line per record, and a last line for any token or error.
 type scanOutput struct {
@@ -183,4 +184,8 @@ func (o *scanOutput) end(err error) {
 	}
 	_ = o.control.SetWriteDeadline(time.Now().Add(o.timeout)) // If this fails, the write that follows fails too.
 	_, _ = io.Copy(o.w, &o.buf)                               // an error only means that the client has gone
+	if err != nil {
+		_ = o.control.Flush()
+		panic(http.ErrAbortHandler)
+	}
 }

@@ -22,8 +22,8 @@ func (h *handler) traced(route route) route {
 			serve(w, r)
 			return
 		}
+		defer func() { span.End(failedStatus(w)) }()
 		serve(w, r.WithContext(tracing.With(r.Context(), span)))
-		span.End(failedStatus(w))
 	}
 	return route
 }

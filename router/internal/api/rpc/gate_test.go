@@ -264,7 +264,7 @@ func TestScansOfLargeRecordsShareABudgetAndOneAlwaysFits(t *testing.T) {
 			return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: &kvpb.ScanPageResponse{Records: []*kvpb.Record{record}}}}, true
 		})
 		begin := func(ctx context.Context) (grpc.ServerStreamingClient[kvpb.ScanResponse], error) {
-			scan, err := h.KV.Scan(ctx, &kvpb.ScanRequest{})
+			scan, err := h.KV.Scan(ctx, &kvpb.ScanRequest{Loose: true})
 			if err == nil {
 				_, err = scan.Recv()
 			}

@@ -12,9 +12,7 @@ import (
 
 // Scan sends the records of all shards in key order.
 func (s *service) Scan(r *kvpb.ScanRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
-	return s.streamScan(stream, func(send kv.Sender) error {
-		return s.Records(stream.Context(), r, func(m *kvpb.ScanResponse) error { return send(m, nil) })
-	})
+	return s.streamScan(stream, func(send kv.Sender) error { return s.ResumableRecords(stream.Context(), r, send) })
 }
 
 func (s *service) ScanCut(r *kvpb.ScanCutRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {

@@ -26,6 +26,14 @@ const (
 	messageRecords = 512
 )
 
+// A [draft] may have this many bytes. A scan that turns out larger reads them again from a snapshot, which is cheap to
+// take in one shard.
+const (
+	draftBytes           = 256 << 10
+	draftBytesInOneShard = MessageBytes
+	draftAttempts        = 3
+)
+
 // firstPageBytes limits the first page that a scan reads from a shard. The limit doubles with each further page. A
 // scan with little buffer memory uses lower limits, but never less than minPageBytes.
 const (

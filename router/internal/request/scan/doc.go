@@ -7,7 +7,8 @@
 //	scans at once; the window of one             router/config.go; internal/process/memory/router.go
 //	who may scan; what a message holds           scan.go
 //	the order of records; when pages are read    merge.go; cursor.go
-//	a scan of a backup's cut                     cut.go
+//	a small scan of one state                    draft.go
+//	a scan of a backup's cut; of a snapshot      cut.go; snapshot.go
 //	a page of all shards, for a wide job         page.go
 //	range deletions                              deleterange.go
 //	the counts of quotas; sizes for clients      count.go; sizes.go

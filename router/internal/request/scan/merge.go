@@ -116,6 +116,15 @@ func (s *span) skipPast(key []byte) {
 	s.start = append(bytes.Clone(key), 0)
 }
 
+// stopAt narrows the span to the given key and those that precede it in scan order.
+func (s *span) stopAt(key []byte) {
+	if s.reverse {
+		s.start = key
+		return
+	}
+	s.end = append(bytes.Clone(key), 0)
+}
+
 // begin starts the scan. It requests the first page from every shard that overlaps the given hash range, and waits
 // for the responses. "window" is how many bytes the whole scan may buffer.
 func (m *merge) begin(hashes partition.Range, window int) error {

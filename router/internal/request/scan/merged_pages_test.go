@@ -56,7 +56,7 @@ func TestAShortScanAsksEachStoreOnce(t *testing.T) {
 		h, keys := withKeys(t, 1)
 		for _, stale := range []*kvpb.Stale{nil, {MaxAgeMs: 1000}} {
 			merged, single := countPages(h, func(*kvpb.ScanPageRequest) {})
-			wantScan(t, h, &kvpb.ScanRequest{Start: []byte(keys[50]), Limit: 30, Stale: stale}, keys[50:80])
+			wantScan(t, h, &kvpb.ScanRequest{Start: []byte(keys[50]), Limit: 30, Stale: stale, Loose: true}, keys[50:80])
 			if int(merged.Load()) != len(h.Stores) || single.Load() != 0 {
 				t.Errorf("stale %v: %d merged and %d single pages", stale, merged.Load(), single.Load())
 			}
@@ -68,7 +68,7 @@ func TestAScanAsksSinglyWhereStoresDoNotMerge(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, keys := withKeys(t, 1)
 		_, single := countPages(h, func(r *kvpb.ScanPageRequest) { r.Others = nil })
-		wantScan(t, h, &kvpb.ScanRequest{}, keys)
+		wantScan(t, h, &kvpb.ScanRequest{Loose: true}, keys)
 		if want := 12 - len(h.Stores); int(single.Load()) != want {
 			t.Errorf("%d single pages, want %d", single.Load(), want)
 		}
@@ -87,7 +87,7 @@ func TestAShardThatIsLeftOutContinuesWhereItWas(t *testing.T) {
 				}
 				return nil, false
 			})
-			wantScan(t, h, &kvpb.ScanRequest{}, keys)
+			wantScan(t, h, &kvpb.ScanRequest{Loose: true}, keys)
 			if pages.Load() != page+1 {
 				t.Errorf("store 1 was asked for %d merged pages, and left out a shard in page %d", pages.Load(), page+1)
 			}
@@ -105,7 +105,7 @@ func TestALongScanGoesOnWithSingleShards(t *testing.T) {
 			}
 		})
 		slices.Reverse(keys)
-		wantScan(t, h, &kvpb.ScanRequest{Reverse: true}, keys)
+		wantScan(t, h, &kvpb.ScanRequest{Reverse: true, Loose: true}, keys)
 		if int(merged.Load()) != 3*len(h.Stores) || single.Load() < 12 || int(first.Load()) != len(h.Stores) {
 			t.Errorf("%d merged and %d single pages, %d marked as first", merged.Load(), single.Load(), first.Load())
 		}

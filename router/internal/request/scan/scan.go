@@ -30,7 +30,7 @@ func New(c Config) *Scanner {
 	return &Scanner{calls: c.Calls, gathered: c.Gathered, scans: scans.Join(c.Account), windowBytes: c.WindowBytes}
 }
 
-// Send passes the records of all shards to the callback, in key order. A slow client delays only its own scan, whose
+// Send is a loose scan. It passes the records of all shards to the callback, in key order. A slow client delays only its own scan, whose
 // buffering is bounded by Config.WindowBytes.
 func (s *Scanner) Send(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	if r.WithSizes {
@@ -61,6 +61,14 @@ func (s *Scanner) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*m
 // Admit validates a scan and checks the client's permissions. It then calls the given function while holding one of
 // the router's scan slots.
 func (s *Scanner) Admit(ctx context.Context, r *kvpb.ScanRequest, run func() error) error {
+	if err := s.Check(ctx, r); err != nil {
+		return err
+	}
+	return s.Occupy(ctx, run)
+}
+
+// Check validates a scan and checks the client's permissions.
+func (s *Scanner) Check(ctx context.Context, r *kvpb.ScanRequest) error {
 	if d := cmp.Or(checkRange(r.Prefix, r.Start, r.End), s.calls.CheckServing()); d != nil {
 		return kvpb.Error(d)
 	}
@@ -68,6 +76,20 @@ func (s *Scanner) Admit(ctx context.Context, r *kvpb.ScanRequest, run func() err
 	if d := guard.From(ctx).AuthorizeSpan("scan", access.Read, guard.Span{Start: start, End: end}); d != nil {
 		return kvpb.Error(d)
 	}
+	return nil
+}
+
+// MayIdle reports whether a scan whose client reads nothing may keep its slot. It may while the router has many free
+// ones, so abandoned scans do not lock out others.
+func (s *Scanner) MayIdle(forLong bool) bool {
+	if forLong {
+		return s.scans.Used() <= s.scans.Max/8
+	}
+	return s.scans.Used() <= s.scans.Max/2
+}
+
+// Occupy calls run while holding one of the router's scan slots.
+func (s *Scanner) Occupy(ctx context.Context, run func() error) error {
 	owner := guard.From(ctx).Owner()
 	if !s.scans.TryAcquire(owner, 1) {
 		return kvpb.Errorf(kvpb.Reason_REASON_BUSY,

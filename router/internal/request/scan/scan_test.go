@@ -221,7 +221,7 @@ func TestOnlyTheFirstPagesOfAScanOverAllShardsAreMarked(t *testing.T) {
 				}
 				return nil, false
 			})
-			if _, err := h.Scan(t, &kvpb.ScanRequest{Prefix: []byte(prefix)}); err != nil || marked.Load() != want || pages.Load() <= want {
+			if _, err := h.Scan(t, &kvpb.ScanRequest{Prefix: []byte(prefix), Loose: true}); err != nil || marked.Load() != want || pages.Load() <= want {
 				t.Errorf("prefix %q: %d of %d pages are marked, %v", prefix, marked.Load(), pages.Load(), err)
 			}
 		}
