@@ -1,9 +1,12 @@
 package e2e
 
 import (
+	"context"
 	"math"
 	"os"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -60,5 +63,41 @@ func TestEndToEndMiructlImportsFromRedis(t *testing.T) {
 	c.expect("kv scan --strings-only --format jsonl", 0, "unix-ms:4611686018427387904")
 	if list, _ := os.ReadFile(c.dir + "/list"); string(list) != "set with a field or member over 4 MiB\twide\n" {
 		t.Errorf("the list of omissions is %q", list)
+	}
+}
+
+func TestEndToEndAQueueInUseIsNotImportedInParts(t *testing.T) {
+	t.Parallel()
+	const jobs = 20_000
+	addr := redistest.Redis(t)
+	source := redis.NewClient(&redis.Options{Addr: addr})
+	defer source.Close()
+	if err := source.Eval(t.Context(), `for i = 1, ARGV[1] do redis.call('rpush', 'queue', i) end return 1`, nil, jobs).Err(); err != nil {
+		t.Fatal(err)
+	}
+	c := console{startCluster(t, 1, 2), t.TempDir()}
+	c.expect("kv scan", 0, "")
+	ctx, stop := context.WithCancel(t.Context())
+	var worker sync.WaitGroup
+	defer worker.Wait()
+	defer stop()
+	worker.Go(func() {
+		for ctx.Err() == nil {
+			source.LMove(ctx, "queue", "queue", "left", "right")
+		}
+	})
+	c.expect("import redis "+addr, 7, "nothing was imported: the source has changed meanwhile")
+	c.expect("import redis "+addr+" --allow-incomplete", 0, "compared 1 key: the source has changed meanwhile")
+	target := redis.NewClient(&redis.Options{Addr: c.router.redis})
+	defer target.Close()
+	copied, err := target.LRange(t.Context(), "queue", 0, -1).Result()
+	if len(copied) != jobs {
+		t.Fatalf("the copy has %d jobs: %v", len(copied), err)
+	}
+	first, _ := strconv.Atoi(copied[0])
+	for i, job := range copied {
+		if job != strconv.Itoa((first+i-1)%jobs+1) {
+			t.Fatalf("job %s is at the index %d of a queue that begins with %d", job, i, first)
+		}
 	}
 }

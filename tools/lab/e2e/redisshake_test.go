@@ -184,7 +184,7 @@ func (m *move) compareLine(flags string) []string {
 func (m *move) compareWhileWritten() {
 	begin := time.Now()
 	got := miructl(m.t, "", m.router.addr, m.compareLine("--show 8 --differences-file @"+m.namespace+".keys")...)
-	if got.code != 0 && got.code != 6 {
+	if got.code != 0 && got.code != 6 && got.code != 7 {
 		m.t.Fatalf("%+v", got)
 	}
 	m.t.Logf("%s: after %.1f s, %s", m.namespace, time.Since(begin).Seconds(), got.out)

@@ -34,8 +34,8 @@ or if a database that gets keys has some already, or the target has another vers
 library, unless --merge or --overwrite is given.
 Each key appears whole or not at all, so --merge also resumes an interrupted export.
 
-Exit code 6: there are omissions, the target is not empty or keeps another version of a
-library, or keys changed meanwhile.`,
+Exit code 6: there are omissions, the target is not empty or may keep another version of a
+library, or keys changed meanwhile on either side.`,
 		Args: cobra.ExactArgs(1),
 	}
 	r, server, flags := &exporter.Export{Cluster: &e.Cluster, Terminal: dialog{cmd}}, addServerFlags(cmd, "target"), cmd.Flags()

@@ -19,7 +19,8 @@ Nothing is written if something cannot be carried, unless --accept-omissions is
 given, or if the target holds keys under --prefix, unless --merge is given.
 Use --merge also to resume an interrupted import.
 
-Exit code 6: there are omissions, the cluster is not empty, or keys differ.`
+Exit code 6: there are omissions, the cluster is not empty, or keys differ.
+Exit code 7: the source has changed meanwhile.`
 
 func newImport(e *env) *cobra.Command {
 	return group("import", "Copy the keys of Redis or etcd into the cluster", newImportRedis(e), newImportEtcd(e), newImportCompare(e))
@@ -32,6 +33,8 @@ type importRun struct {
 	env  *env
 	cmd  *cobra.Command
 	show int
+	// shortfalls is what the flag --allow-incomplete sets.
+	shortfalls *exit.Shortfalls
 }
 
 func newImportRun(e *env, cmd *cobra.Command) *importRun {
@@ -47,6 +50,7 @@ func newImportRun(e *env, cmd *cobra.Command) *importRun {
 	flags.IntVar(&r.show, "show", 10, "differences to print")
 	flags.IntVar(&r.Options.Inflight, "inflight", 256, "maximum concurrent requests to the cluster")
 	flags.DurationVar(&r.Options.Patience, "patience", time.Minute, "how long to retry one key")
+	r.shortfalls = addShortfallFlag(cmd, "the source changes meanwhile")
 	cmd.MarkFlagsMutuallyExclusive("merge", "overwrite")
 	return r
 }
@@ -56,6 +60,7 @@ func (r *importRun) run(source importer.Source) error {
 	if r.Prefix == "" && r.cmd.Flags().Changed("prefix") {
 		return exit.Misuse(errors.New("--prefix is empty: give a value, or leave it out to copy all keys"))
 	}
+	r.Shortfalls = *r.shortfalls
 	result, err := r.Run(r.cmd.Context(), source)
 	if err != nil {
 		if result.Began {

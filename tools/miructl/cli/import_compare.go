@@ -42,7 +42,8 @@ the wrong ones.
 If the namespace is an etcd, name etcd's members or a snapshot file instead. That compares
 keys, values, revisions, versions and leases, and repairs nothing.
 
-Exit code 6: there are differences, or a repair finds Redis written to, restarted or empty.`,
+Exit code 6: there are differences, or a repair finds Redis written to, restarted or empty.
+Exit code 7: no difference was found, but Redis has changed meanwhile.`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	r, source, flags := &compareRun{env: e, cmd: cmd}, addServerFlags(cmd, "source"), cmd.Flags()
@@ -124,26 +125,24 @@ func (r *compareRun) run(source *importer.Redis) error {
 		return err
 	}
 	found := result.Mismatches
-	view := compareView{Compared: result.Compared, Repaired: result.Repaired, Deleted: result.Deleted, Differences: len(found)}
+	view := compareView{Compared: result.Compared, Repaired: result.Repaired, Deleted: result.Deleted, Differences: len(found), SourceChanged: result.SourceChanged}
 	for _, m := range found[:min(len(found), max(0, r.show))] {
 		view.Shown = append(view.Shown, mismatchView{m.Database, kvtext.Escape([]byte(m.Name)), kvtext.Escape([]byte(m.Library)), m.Problem})
 	}
 	if err := r.env.show(r.cmd, view, view.show); err != nil {
 		return err
 	}
-	if view.Differences > 0 {
-		return exit.Negative(errors.New(plural.Of(view.Differences, "difference")))
-	}
-	return nil
+	return result.Check()
 }
 
 type compareView struct {
 	Compared int64 `json:"compared"`
 	Repaired int   `json:"repaired"`
 	// Deleted counts the keys that the repair deleted because Redis lacks them. Repaired includes these keys.
-	Deleted     int            `json:"deleted"`
-	Differences int            `json:"differences"`
-	Shown       []mismatchView `json:"shown,omitempty"`
+	Deleted       int            `json:"deleted"`
+	Differences   int            `json:"differences"`
+	Shown         []mismatchView `json:"shown,omitempty"`
+	SourceChanged bool           `json:"source_changed"`
 }
 
 type mismatchView struct {
@@ -159,7 +158,7 @@ func (v compareView) show(out io.Writer) {
 	if v.Repaired > 0 {
 		fmt.Fprintf(out, ", repaired %d (copied %d, deleted %d)", v.Repaired, v.Repaired-v.Deleted, v.Deleted)
 	}
-	fmt.Fprintf(out, ": %s\n", plural.Of(v.Differences, "difference"))
+	fmt.Fprintf(out, ": %s\n", verdictText(v.Differences, v.SourceChanged))
 	for _, m := range v.Shown {
 		if m.Library != "" {
 			fmt.Fprintf(out, "library %s %s\n", kvtext.Shorten(m.Library), m.Problem)

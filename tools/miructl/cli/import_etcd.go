@@ -58,12 +58,16 @@ after the lease's remaining time, because nothing renews it. The rest describes 
 			return err
 		}
 		whole.DryRun, whole.Confirmed, whole.Patience = plain.DryRun, plain.Confirmed, plain.Options.Patience
+		whole.Shortfalls = *plain.shortfalls
 		return source.use(e, cmd, args, func(from etcdmove.Source) error {
 			moved, err := whole.Run(cmd.Context(), from)
 			if err != nil {
 				return err
 			}
-			return e.show(cmd, moved, func(out io.Writer) { showMoved(out, moved, "namespace "+whole.Namespace+" serves them") })
+			if err := e.show(cmd, moved, func(out io.Writer) { showMoved(out, moved, "namespace "+whole.Namespace+" serves them") }); err != nil {
+				return err
+			}
+			return moved.Check()
 		})
 	}
 	return cmd

@@ -18,8 +18,8 @@ func newImportRedis(e *env) *cobra.Command {
 		Short: "Copy the keys of a Redis server or an RDB file",
 		Long: `Copy all databases of Redis into the root or a namespace: strings, hashes, sets, sorted
 sets, lists, and streams with their consumer groups, all with their expiries, and the libraries of
-functions. Of a Redis Cluster only the named master is read. --dry-run also names the commands
-that the server's clients have called, and that Miruvor lacks.
+functions. Of a Redis Cluster, import each master with --one-node --merge. --dry-run also names the
+commands that the server's clients have called, and that Miruvor lacks.
 
 An RDB file may be gzipped, or come from a pipe. A file with a record that miructl does not know,
 such as an array, needs --redis-server, and memory for all its data.` + importHelp,
@@ -32,6 +32,7 @@ such as an array, needs --redis-server, and memory for all its data.` + importHe
 	cmd.Flags().StringVar(&server, "redis-server", "redis-server", "the `program` that loads --rdb if miructl cannot decode it")
 	cmd.Flags().IntVar(&database.Number, "db", 0, "copy only the database of this `number` (default all, each under its own number)")
 	cmd.Flags().IntVar(&run.Into.DB, "to-db", 0, "copy --db into the database of this `number`")
+	cmd.Flags().BoolVar(&database.OneNode, "one-node", false, "copy this master of a Redis Cluster without the others")
 	addNamespaceFlag(cmd, &run.Into.Namespace.Name, "copy into the namespace with this `name` (default the root)")
 	for _, suffix := range serverFlagSuffixes {
 		cmd.MarkFlagsMutuallyExclusive("rdb", "source"+suffix)
@@ -66,6 +67,7 @@ such as an array, needs --redis-server, and memory for all its data.` + importHe
 		if err != nil {
 			return err
 		}
+		database.InUse = run.shortfalls.Allowed && !run.DryRun
 		return run.run(importer.NewRedis(connection, database))
 	}
 	return cmd

@@ -36,7 +36,7 @@ func (v importView) show(out io.Writer) {
 		return
 	}
 	showWritten(out, v.Written, v.Kept, v.ExpiredSince)
-	fmt.Fprintf(out, "compared %s: %s\n", plural.Of(v.Compared, "key"), plural.Of(v.Differences, "difference"))
+	fmt.Fprintf(out, "compared %s: %s\n", plural.Of(v.Compared, "key"), verdictText(v.Differences, v.SourceChanged))
 	for _, d := range v.Shown {
 		switch {
 		case !d.Found:
@@ -50,6 +50,14 @@ func (v importView) show(out io.Writer) {
 	if more := v.Differences - len(v.Shown); more > 0 {
 		fmt.Fprintf(out, "and %d more\n", more)
 	}
+}
+
+// verdictText calls no copy equal to a source that has changed.
+func verdictText(differences int, sourceChanged bool) string {
+	if differences == 0 && sourceChanged {
+		return "the source has changed meanwhile"
+	}
+	return plural.Of(differences, "difference")
 }
 
 func showWritten(out io.Writer, written, kept, expired int64) {

@@ -31,8 +31,8 @@ type Compared struct {
 	// Keys and Leases count what either side has.
 	Keys   int64 `json:"compared"`
 	Leases int   `json:"leases"`
-	// EndedLeases counts the leases that only one side has, and EndedKeys their keys that the other lacks. They are no
-	// differences, because leases go on expiring while the clients are stopped.
+	// EndedLeases counts the leases that only one side has, and EndedKeys their keys that may have ended on the other. They are
+	// no differences, because leases go on expiring while the clients are stopped.
 	EndedLeases int   `json:"ended_leases"`
 	EndedKeys   int64 `json:"ended_keys"`
 
@@ -87,7 +87,7 @@ func (r *Compare) run(ctx context.Context, source, copied Source) error {
 		want, found := decodeFingerprint(index.bucket(indexBucket).Get(kv.Key))
 		if !found {
 			r.result.Keys++
-			r.lacks(theirs, kv.Key, kv.Lease, "is only in the namespace")
+			r.lacks(kv.Key, hasEnded(fingerprintOf(kv), theirs), "is only in the namespace")
 			return nil
 		}
 		if problem := fingerprintOf(kv).differenceFrom(want); problem != "" {
@@ -99,9 +99,12 @@ func (r *Compare) run(ctx context.Context, source, copied Source) error {
 		return err
 	}
 	r.compareLeases(theirs, ours)
+	// A copy gives each lease its whole TTL again, so it outlasts the running etcd that it was made of.
+	_, isRunning := source.(Members)
+	outlasts := isRunning && ours.Revision > theirs.Revision
 	return index.bucket(indexBucket).ForEach(func(key, value []byte) error {
 		if want, found := decodeFingerprint(value); found {
-			r.lacks(ours, key, want.Lease, "is missing in the namespace")
+			r.lacks(key, !outlasts && hasEnded(want, ours), "is missing in the namespace")
 		}
 		return ctx.Err()
 	})
@@ -132,9 +135,15 @@ func (f fingerprint) differenceFrom(source fingerprint) string {
 	return ""
 }
 
+// hasEnded reports whether a key that one side lacks may have ended there with its lease. A key of a later revision was
+// never there.
+func hasEnded(key fingerprint, side *contents) bool {
+	return key.Lease != 0 && !side.hasLease(key.Lease) && key.Mod <= side.Revision
+}
+
 // lacks counts a key that one side does not have.
-func (r *Compare) lacks(side *contents, key []byte, lease int64, problem string) {
-	if lease != 0 && !side.hasLease(lease) {
+func (r *Compare) lacks(key []byte, ended bool, problem string) {
+	if ended {
 		r.result.EndedKeys++
 		return
 	}

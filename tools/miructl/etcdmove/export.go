@@ -37,6 +37,8 @@ type Export struct {
 	Namespace string
 	// Path must not exist. The file gets this name only when it is complete.
 	Path string
+	// Shortfalls collects that the namespace has changed.
+	Shortfalls exit.Shortfalls
 }
 
 // Run writes the snapshot file.
@@ -68,14 +70,16 @@ func (r *Export) run(ctx context.Context, from Source) (Moved, error) {
 		return Moved{}, err
 	}
 	defer db.close()
-	moved, err := r.fill(ctx, from, db)
+	read, err := r.fill(ctx, from, db)
 	if err != nil {
-		return moved, err
+		return Moved{}, err
 	}
+	moved := Moved{Summary: read.Summary, NewRevision: read.Revision + exportJump}
 	if err := r.save(ctx, db, file); err != nil {
 		return moved, err
 	}
-	moved.SourceChanged = hasChanged(ctx, r.Terminal, from, moved.Revision)
+	moved.SourceChanged, moved.shortfall = checkSource(ctx, &r.Shortfalls, from, read, r.Path+" may be outdated",
+		"stop its writers, and export into a new file")
 	return moved, nil
 }
 
@@ -87,7 +91,7 @@ func (r *Export) checkPath() error {
 }
 
 // fill names no storage version, so that every etcd takes the file for one that it can read.
-func (r *Export) fill(ctx context.Context, from Source, db *scratch) (Moved, error) {
+func (r *Export) fill(ctx context.Context, from Source, db *scratch) (*contents, error) {
 	var sub int64
 	read, err := readAll(ctx, r.Terminal, from, func(kv *mvccpb.KeyValue) error {
 		value, err := kv.Marshal()
@@ -95,23 +99,23 @@ func (r *Export) fill(ctx context.Context, from Source, db *scratch) (Moved, err
 		return errors.Join(err, db.put(keyBucket, changeKey(kv.ModRevision, sub), value))
 	})
 	if err != nil {
-		return Moved{}, err
+		return nil, err
 	}
 	for id, ttl := range read.ttls {
 		value, err := (&leasepb.Lease{ID: id, TTL: ttl}).Marshal()
 		if err := errors.Join(err, db.put(leaseBucket, binary.BigEndian.AppendUint64(nil, uint64(id)), value)); err != nil {
-			return Moved{}, err
+			return nil, err
 		}
 	}
-	moved := Moved{Summary: read.Summary, NewRevision: read.Revision + exportJump}
-	last := changeKey(moved.NewRevision, 0)
+	revision := read.Revision + exportJump
+	last := changeKey(revision, 0)
 	for _, compaction := range []string{scheduledCompaction, finishedCompaction} {
 		if err := db.put(metaBucket, []byte(compaction), last); err != nil {
-			return moved, err
+			return nil, err
 		}
 	}
 	// etcdutl takes the revision from the changes alone, so add the deletion of no key.
-	return moved, db.put(keyBucket, append(changeKey(moved.NewRevision, 0), deletionMark), []byte{})
+	return read, db.put(keyBucket, append(changeKey(revision, 0), deletionMark), []byte{})
 }
 
 func (r *Export) save(ctx context.Context, db *scratch, file *os.File) error {

@@ -165,4 +165,4 @@ func readChanges(ctx context.Context, changes *bolt.Cursor, to *contents) error 
 	return ctx.Err()
 }
 
-func (File) changed(context.Context, int64) (bool, error) { return false, nil }
+func (File) changed(context.Context, *contents) (bool, error) { return false, nil }

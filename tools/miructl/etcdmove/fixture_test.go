@@ -30,6 +30,7 @@ import (
 	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/shard/write"
 	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
@@ -128,7 +129,7 @@ func (c cluster) newImport() *Import {
 func (c cluster) load(from Source) Moved {
 	c.t.Helper()
 	r := c.newImport()
-	r.Replace, r.Confirmed = true, true
+	r.Replace, r.Confirmed, r.Shortfalls = true, true, exit.Shortfalls{Allowed: true, Warnf: r.Terminal.Warnf}
 	return must[Moved](c.t)(r.Run(c.t.Context(), from))
 }
 

@@ -32,6 +32,11 @@ type Import struct {
 	IgnoreFreeSpace    bool
 	// Patience is how long one batch is retried.
 	Patience time.Duration
+	// Shortfalls collects that the source has changed.
+	Shortfalls exit.Shortfalls
+
+	// checksClosed says that the namespace may have clients' writes until this run has closed it.
+	checksClosed bool
 }
 
 // Moved is the result of an [Import] or [Export]. Its JSON names are a public interface.
@@ -40,9 +45,14 @@ type Moved struct {
 	DryRun bool `json:"dry_run"`
 	// NewRevision is the revision with which the copy begins. Everything before it counts as compacted.
 	NewRevision int64 `json:"new_revision,omitempty"`
-	// SourceChanged says that the source has left the revision that was read.
+	// SourceChanged says that a client has written to the source after the revision that was read.
 	SourceChanged bool `json:"source_changed"`
+
+	shortfall error
 }
+
+// Check fails if the copy may lack writes of the source.
+func (m Moved) Check() error { return m.shortfall }
 
 // Run imports a source.
 func (r *Import) Run(ctx context.Context, from Source) (moved Moved, err error) {
@@ -67,12 +77,17 @@ func (r *Import) run(ctx context.Context, to namespace, from Source) (Moved, err
 	if r.DryRun {
 		return moved, nil
 	}
+	if !r.Shortfalls.Allowed {
+		if _, err := checkSource(ctx, &r.Shortfalls, from, read, "nothing was imported", "stop its writers, and import again"); err != nil {
+			return moved, err
+		}
+	}
 	r.Terminal.Notef("writing %s and %s", plural.Of(read.Keys, "key"), plural.Of(read.Leases, "lease"))
 	load := job.Load{
 		Cluster: r.Cluster, Terminal: r.Terminal, Namespace: status.Namespace, Patience: r.Patience,
 		Records: func(historyMs uint64) backup.Records { return keys.records(read, historyMs) }, Bytes: keys.bytes,
 	}
-	if r.needsEmpty(status) { // A client may write until the namespace is closed.
+	if r.checksClosed {
 		load.CheckClosed = func(ctx context.Context) error {
 			if err := checkEmpty(ctx, to); err != nil {
 				return nothingImported(ctx, err)
@@ -87,7 +102,9 @@ func (r *Import) run(ctx context.Context, to namespace, from Source) (Moved, err
 	if err != nil {
 		return moved, exit.PartlyDone(fmt.Errorf("everything is imported, but the namespace does not answer: %w", exit.CauseOfStop(ctx, err)))
 	}
-	moved.NewRevision, moved.SourceChanged = head.Floor, hasChanged(ctx, r.Terminal, from, read.Revision)
+	moved.NewRevision = head.Floor
+	moved.SourceChanged, moved.shortfall = checkSource(ctx, &r.Shortfalls, from, read, "the copy may be outdated",
+		"stop its writers, and import again with --replace")
 	return moved, nil
 }
 
@@ -137,15 +154,30 @@ func (r *Import) checkTarget(ctx context.Context, to namespace) (*pdpb.Namespace
 	if _, err := to.kv.SetGate(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: access.NamespaceOf(status.Namespace).Prefix()}}); err != nil {
 		return nil, err
 	}
-	if r.needsEmpty(status) {
-		return status, checkEmpty(ctx, to)
+	switch {
+	case r.Replace:
+		return status, nil
+	case status.Namespace.Restoring != 0:
+		return status, r.checkMarked(ctx, to)
 	}
-	return status, nil
+	r.checksClosed = true
+	return status, checkEmpty(ctx, to)
 }
 
-// needsEmpty is false after an unfinished replacement, which has given up the former keys.
-func (r *Import) needsEmpty(status *pdpb.NamespaceStatus) bool {
-	return !r.Replace && status.Namespace.Restoring == 0
+// checkMarked decides about a namespace that an unfinished command has closed. That may be an import before or after its
+// check for emptiness, a restore, or a standby.
+func (r *Import) checkMarked(ctx context.Context, to namespace) (err error) {
+	if r.checksClosed, err = to.isAsServed(ctx); err != nil {
+		return err
+	}
+	// If the check behind the gate refuses the import, it gives the namespace back to its clients.
+	if r.checksClosed && !r.DryRun {
+		return nil
+	}
+	if _, imported, err := to.kv.Get(ctx, job.ImportKey(to.name)); imported || err != nil {
+		return err
+	}
+	return checkEmpty(ctx, to)
 }
 
 func checkEmpty(ctx context.Context, to namespace) error {

@@ -74,4 +74,4 @@ func (m Members) addWithNewLease(ctx context.Context, kv *mvccpb.KeyValue, to *c
 	return to.addKey(kv)
 }
 
-func (m Members) changed(ctx context.Context, _ int64) (bool, error) { return m.Changed(ctx) }
+func (m Members) changed(ctx context.Context, _ *contents) (bool, error) { return m.Changed(ctx) }

@@ -143,7 +143,7 @@ func TestAnExportHasOneMoment(t *testing.T) {
 	revoked := false
 	from := newNamespace(c.Admin, c.Client, "k8s")
 	r.Terminal = onStep{&admintest.Terminal{}, func() { revoked = c.send(etcd.Command{Kind: etcd.Revoke, Lease: 7}).Refusal == 0 }}
-	if moved := must[Moved](t)(r.run(t.Context(), from)); !revoked || moved.Keys != 2 || moved.Leases != 1 || !moved.SourceChanged {
+	if moved := must[Moved](t)(r.run(t.Context(), from)); !revoked || moved.Keys != 2 || moved.Leases != 1 || moved.Check() != nil {
 		t.Errorf("exported %+v", moved)
 	}
 	_, err := r.run(t.Context(), from)
@@ -183,7 +183,7 @@ func TestAnExportOfADamagedNamespaceLeavesNoFile(t *testing.T) {
 func TestAKeyWhoseLeaseEndsDuringTheImportIsLeftOut(t *testing.T) {
 	m, ctx, ok := startMember(t, nil), t.Context(), must[any](t)
 	ok(m.Put(ctx, "a", ""))
-	to := &contents{ttls: map[int64]int64{}, visit: func(*mvccpb.KeyValue) error { return nil }}
+	to := &contents{ttls: map[int64]int64{}, counted: map[int64]int64{}, visit: func(*mvccpb.KeyValue) error { return nil }}
 	source := m.source()
 	ok(nil, source.Connect(ctx))
 	for _, revoke := range []bool{true, false} {
@@ -247,14 +247,11 @@ func TestAnImportRefusesWhatItWouldDestroyOrCannotHold(t *testing.T) {
 
 func TestAnImportKeepsAWriteThatComesJustBeforeTheNamespaceIsClosed(t *testing.T) {
 	c, source := newCluster(t), snapshotOf(t, nil, key("new", 5, 0))
-	put := func(name string) etcd.Outcome {
-		return c.send(etcd.Command{Kind: etcd.Transact, Txn: etcd.Txn{Then: []etcd.Op{{Kind: etcd.Put, Span: etcd.Span{Key: []byte(name)}}}}})
-	}
-	late := sync.OnceValue(func() etcd.Outcome { return put("late") })
+	late := sync.OnceValue(func() etcd.Outcome { return c.put("late") })
 	c.Driver.OnChange(func(string) error { late(); return nil })
 	_, err := c.newImport().Run(t.Context(), pipeOf(source))
 	admintest.ExpectExit(t, err, exit.CodeNo, "nothing was imported: namespace k8s is not empty, but has the key late")
-	if next := put("next"); next.Revision != late().Revision+1 {
+	if next := c.put("next"); next.Revision != late().Revision+1 {
 		t.Errorf("%+v has followed %+v", next, late())
 	}
 	if _, moved := c.export(); moved.Keys != 2 {
@@ -288,7 +285,7 @@ func TestAnImportCanBeInterruptedAtEachRequestAndRepeated(t *testing.T) {
 			closed++
 			_, err := (&Export{Cluster: c.Admin, Terminal: &admintest.Terminal{}, Namespace: "k8s", Path: filepath.Join(t.TempDir(), "f")}).Run(t.Context())
 			admintest.ExpectExit(t, err, exit.CodeNo, "being restored or imported")
-			must[Moved](t)(c.newImport().Run(t.Context(), pipeOf(source)))
+			c.load(pipeOf(source))
 		} else if err != nil && strings.HasPrefix(err.Error(), "nothing was imported") {
 			expectEqual(t, step, c.compare(pipeOf(former)))
 			continue
@@ -334,6 +331,18 @@ func TestCompareFindsEachKindOfDifference(t *testing.T) {
 		"mod has the mod_revision 5 instead of 4", "surplus is only in the namespace", "value has another value", "version has the version 3 instead of 9",
 	}
 	if !slices.Equal(lines, want) || got.Differences != 8 || got.Keys != 10 || got.Leases != 4 || got.EndedLeases != 2 || got.EndedKeys != 2 {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestCompareExcusesNoLeaseThatWasGrantedAfterTheImport(t *testing.T) {
+	m, c, ctx := startMember(t, nil), newCluster(t), t.Context()
+	c.load(m.source())
+	lease := must[*clientv3.LeaseGrantResponse](t)(m.Grant(ctx, 3600))
+	must[any](t)(m.Put(ctx, "there", "", clientv3.WithLease(lease.ID)))
+	c.send(etcd.Command{Kind: etcd.Grant, Lease: 9, TTL: 3600})
+	c.send(etcd.Command{Kind: etcd.Transact, Txn: etcd.Txn{Then: []etcd.Op{{Kind: etcd.Put, Span: etcd.Span{Key: []byte("here")}, Lease: 9}}}})
+	if got := c.compare(m.source()); got.Differences != 2 || got.EndedKeys != 0 {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
+	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
 // namespace is an etcd of the cluster. As a [Source], it is read from a cut, because its leases have no revisions and its
@@ -65,7 +66,7 @@ func (n namespace) serving(ctx context.Context) (etcd.Head, error) {
 
 // head reads from a cut, or from the live records if that is nil.
 func (n namespace) head(ctx context.Context, cut []byte) (etcd.Head, error) {
-	for record, err := range n.kv.Scan(ctx, client.Range{Prefix: n.keys.Head(), Cut: cut}) {
+	for record, err := range n.kv.Scan(ctx, client.Range{Prefix: n.keys.Head(), Cut: cut, Loose: cut == nil}) {
 		if err != nil {
 			return etcd.Head{}, err
 		}
@@ -161,15 +162,52 @@ func (n namespace) readCut(ctx context.Context, cut []byte, to *contents) error 
 
 func allKeys() etcd.Span { return etcd.Span{Key: []byte{0}, End: []byte{0}} }
 
-func (n namespace) changed(ctx context.Context, revision int64) (bool, error) {
-	head, err := n.head(ctx, nil)
-	return err == nil && head.Revision != revision, err
+func (n namespace) changed(ctx context.Context, read *contents) (bool, error) {
+	if head, err := n.head(ctx, nil); err != nil || head.Revision == read.Revision {
+		return false, err
+	}
+	now := importer.KeysByLease{}
+	start, end := n.keys.Entries(allKeys())
+	for record, err := range n.kv.Scan(ctx, client.Range{Start: start, End: end, Loose: true}) {
+		if err != nil {
+			return false, err
+		}
+		switch entry, err := etcd.DecodeEntry(record.Value); {
+		case err != nil:
+			return false, err
+		case !entry.Exists():
+		case entry.At.Revision > read.Revision:
+			return true, nil
+		default:
+			now[entry.Lease]++
+		}
+	}
+	return now.DeletedSince(read.counted, func(id int64) (bool, error) {
+		_, found, err := n.kv.Get(ctx, n.keys.Lease(id))
+		return found, err
+	})
 }
+
+// isAsServed reports whether a closed namespace still has the records that its clients have left. Only a command of etcd
+// gives the head the right stamp (E3), and a replacement copies the head to the bare prefix before it deletes anything.
+func (n namespace) isAsServed(ctx context.Context) (bool, error) {
+	if _, copied, err := n.kv.Get(ctx, n.prefix()); copied || err != nil {
+		return false, err
+	}
+	record, _, err := n.kv.Get(ctx, n.keys.Head())
+	if err != nil {
+		return false, err
+	}
+	head, damaged := etcd.DecodeHead(record.Value)
+	return damaged == nil && head.Stamp.Version == record.Version, nil
+}
+
+func (n namespace) prefix() []byte { return keyspace.Namespace{Name: n.name}.Prefix() }
 
 // firstContent describes something that a replacement would delete, or returns "". The history does not count.
 func (n namespace) firstContent(ctx context.Context) (string, error) {
 	start, end := n.keys.Entries(allKeys())
-	for record, err := range n.kv.Scan(ctx, client.Range{Start: start, End: end}) {
+	for record, err := range n.kv.Scan(ctx, client.Range{Start: start, End: end, Loose: true}) {
 		if err != nil {
 			return "", err
 		}
@@ -179,9 +217,9 @@ func (n namespace) firstContent(ctx context.Context) (string, error) {
 	}
 	start, end = n.keys.Leases()
 	first, last := n.keys.All()
-	whole := keyspace.Namespace{Name: n.name}.Prefix()
-	for _, r := range []client.Range{{Start: start, End: end}, {Prefix: whole, End: first}, {Prefix: whole, Start: last}} {
-		r.Limit, r.KeysOnly = 1, true
+	whole := n.prefix() // As a key, it holds a replacement's copy of the head.
+	for _, r := range []client.Range{{Start: start, End: end}, {Start: append(n.prefix(), 0), End: first}, {Prefix: whole, Start: last}} {
+		r.Limit, r.KeysOnly, r.Loose = 1, true, true
 		for record, err := range n.kv.Scan(ctx, r) {
 			if id, ok := n.keys.LeaseOf(record.Key); ok {
 				return fmt.Sprintf("the lease %016x", uint64(id)), nil

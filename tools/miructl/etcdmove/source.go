@@ -19,8 +19,8 @@ import (
 type Source interface {
 	// read adds each existing key once, in any order, and after its lease. It sets the revision.
 	read(ctx context.Context, terminal admin.Terminal, to *contents) error
-	// changed reports whether the etcd has left a revision.
-	changed(ctx context.Context, revision int64) (bool, error)
+	// changed reports whether a client has put or deleted a key since the etcd was read.
+	changed(ctx context.Context, read *contents) (bool, error)
 }
 
 // Summary describes what was read of a [Source]. Its JSON names are a public interface.
@@ -36,8 +36,9 @@ type Summary struct {
 type contents struct {
 	Summary
 	// ttls has the granted TTL of each lease, in seconds.
-	ttls  map[int64]int64
-	visit func(*mvccpb.KeyValue) error
+	ttls    map[int64]int64
+	visit   func(*mvccpb.KeyValue) error
+	counted importer.KeysByLease
 	// orphans counts the keys whose lease does not exist.
 	orphans int64
 	// seen counts the records that were read, for the progress bar.
@@ -46,7 +47,7 @@ type contents struct {
 
 // readAll reads a source. The callback may keep its argument.
 func readAll(ctx context.Context, terminal admin.Terminal, from Source, visit func(*mvccpb.KeyValue) error) (*contents, error) {
-	c := &contents{ttls: map[int64]int64{}, visit: visit}
+	c := &contents{ttls: map[int64]int64{}, visit: visit, counted: importer.KeysByLease{}}
 	err := exit.CauseOfStop(ctx, from.read(ctx, terminal, c))
 	if errors.Is(err, importer.ErrUnreachable) {
 		err = exit.Unreachable(err)
@@ -71,6 +72,7 @@ func (c *contents) addKey(kv *mvccpb.KeyValue) error {
 		return fmt.Errorf("the etcd is damaged: key %s has the create_revision %d, the mod_revision %d and the version %d",
 			describe(kv.Key), kv.CreateRevision, kv.ModRevision, kv.Version)
 	}
+	c.counted[kv.Lease]++
 	if kv.Lease != 0 && !c.hasLease(kv.Lease) {
 		kv.Lease = 0
 		c.orphans++
@@ -82,14 +84,9 @@ func (c *contents) addKey(kv *mvccpb.KeyValue) error {
 
 func describe(key []byte) string { return kvtext.Shorten(kvtext.Escape(key)) }
 
-// hasChanged also tells the user.
-func hasChanged(ctx context.Context, terminal admin.Terminal, source Source, revision int64) bool {
-	changed, err := source.changed(ctx, revision)
-	if err != nil {
-		terminal.Warnf("cannot tell whether the source has changed meanwhile: %v", err)
-	}
-	if changed {
-		terminal.Warnf("the copy lacks the source's changes after revision %d: a lease has ended, or a writer is not stopped", revision)
-	}
-	return changed
+// checkSource returns the error for a source that may have changed since it was read, unless the user accepts that.
+func checkSource(ctx context.Context, to *exit.Shortfalls, from Source, read *contents, outcome, remedy string) (changed bool, _ error) {
+	changed, err := from.changed(ctx, read)
+	importer.NoteChange(to, changed, exit.CauseOfStop(ctx, err), remedy)
+	return changed, to.Err(outcome)
 }

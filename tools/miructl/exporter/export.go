@@ -40,12 +40,15 @@ type Result struct {
 	// Refused says that nothing was written, because the target Redis cannot hold some keys. "Began" says that the
 	// export has started to write.
 	Refused, Began bool `json:"-"`
+	// merged says that the user has asked to keep the target's keys.
+	merged bool
 }
 
-// Check returns an error in three cases:
+// Check returns an error in four cases:
 //   - The export was refused, because the target Redis cannot hold some keys.
 //   - Keys have changed in the cluster since the export read them.
-//   - The target has kept another version of a library.
+//   - A client of the target has written a key before the export did.
+//   - The target has kept another version of a library, or one that could not be compared.
 func (r Result) Check() error {
 	switch {
 	case r.Refused:
@@ -53,6 +56,12 @@ func (r Result) Check() error {
 			"--omissions-file FILE lists it all, and --accept-omissions exports the rest"))
 	case r.Changed.Count > 0:
 		return exit.Negative(errors.New("the target lacks the changes that were made during the export: stop the writers, and export into an empty server"))
+	case r.Kept > 0 && !r.merged:
+		return exit.Negative(fmt.Errorf("the target keeps %s that a client has written there meanwhile: stop its clients, and export into an empty server",
+			plural.Of(r.Kept, "key")))
+	case r.UncheckedLibraries > 0:
+		return exit.Negative(errors.New("the target has all keys, but keeps libraries of functions whose code may differ: " +
+			"give the Redis user +function|list and export again with --merge, or replace them and existing keys with --overwrite"))
 	case len(r.DifferentLibraries) > 0:
 		return exit.Negative(fmt.Errorf("the target has all keys, but %w; then export again", errOtherLibraries(r.DifferentLibraries)))
 	}
@@ -93,7 +102,7 @@ func (r *Export) run(ctx context.Context, kv *client.Client, source Source, conn
 	if dataset.Keys == 0 && len(dataset.Omitted)+len(dataset.libraries) == 0 {
 		r.Terminal.Warnf("there is nothing to copy: is --namespace given, and right?")
 	}
-	r.result.Summary, r.result.DryRun = dataset.Summary, r.DryRun
+	r.result.Summary, r.result.DryRun, r.result.merged = dataset.Summary, r.DryRun, r.Merge
 	r.result.Refused = len(dataset.Omitted) > 0 && !r.AcceptOmissions
 	if r.result.Refused || r.DryRun {
 		return nil
@@ -107,8 +116,8 @@ func nothingExported(ctx context.Context, err error) error {
 }
 
 // read copies the namespace into a Dataset, preferably from a cut. Creating the cut can fail, for example if the user
-// has access to only one namespace. The export then reads the live keys, and is consistent only if clients have stopped
-// writing.
+// has access to only one namespace. The export then reads the live keys. They are of one moment too if none
+// has changed afterwards, and otherwise the export fails.
 func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (dataset *Dataset, err error) {
 	bulk.WarnIfTempDirIsInMemory(r.Terminal.Warnf)
 	step := "reading the keys, without a consistent snapshot"
@@ -157,10 +166,6 @@ func (r *Export) copy(ctx context.Context, dataset *Dataset, target *Target) (er
 		return fmt.Errorf("stopped after %s: %w\n%s", plural.Of(r.result.Written, "key"), exit.CauseOfStop(ctx, err), r.ResumeText(err))
 	}
 	r.result.Exported = true
-	if r.result.UncheckedLibraries > 0 {
-		r.Terminal.Warnf("the target keeps libraries of functions that it already had, and their code may differ: " +
-			"give the Redis user +function|list to compare them, or replace them with --overwrite")
-	}
 	if surplus := r.result.SurplusLibraries; surplus > 0 {
 		r.Terminal.Warnf("the target keeps %s of functions that the namespace lacks: `miructl import compare` names them, and FUNCTION DELETE removes one",
 			plural.Choose(surplus, "library", "libraries"))

@@ -2,6 +2,7 @@ package exporter
 
 import (
 	"cmp"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,4 +33,30 @@ func TestAnExportWritesOnlyWhatItsOptionsAllow(t *testing.T) {
 	admintest.ExpectExit(t, run(importer.CopyOptions{Overwrite: true}, "old"), exit.CodeUsage, "not confirmed")
 	s.check(run(importer.CopyOptions{Overwrite: true, DryRun: true}, "old"))
 	s.check(run(importer.CopyOptions{Overwrite: true, Confirmed: true}, "new"))
+}
+
+// onWriting acts when an export begins to write.
+type onWriting struct {
+	*admintest.Terminal
+	act func()
+}
+
+func (s onWriting) BeginStep(step string, _ int64, _ func() int64) func() {
+	if strings.HasPrefix(step, "writing") {
+		s.act()
+	}
+	return func() {}
+}
+
+func TestAnExportFailsIfAClientOfTheTargetWritesAKeyFirst(t *testing.T) {
+	t.Parallel()
+	from := admintest.New(t, nil)
+	connection := importer.Connection{Addrs: []string{redistest.Redis(t)}, Timeout: time.Minute}
+	s := &scene{T: t, redis: redis.NewClient(connection.RedisOptions())}
+	defer s.redis.Close()
+	s.do(from.Redis, "set k ours")
+	r := &Export{Cluster: from.Admin, Terminal: onWriting{&admintest.Terminal{}, func() { s.do(s.redis, "set k theirs") }}}
+	result, err := r.Run(t.Context(), connection)
+	admintest.ExpectExit(t, cmp.Or(err, result.Check()), exit.CodeNo, "the target keeps 1 key")
+	s.equal(s.do(s.redis, "get k"), "theirs")
 }

@@ -36,7 +36,7 @@ func (t *Target) CheckLibraries(ctx context.Context, s *Dataset) error {
 	return t.withConn(func(conn *redis.Conn) error {
 		held, err := importer.ListLibraries(ctx, conn)
 		if redis.HasErrorPrefix(err, "NOPERM") {
-			return nil // The export warns of that if a name is taken.
+			return nil // The export fails later if a name is taken.
 		}
 		if names := otherVersions(s.libraries, held); len(names) > 0 {
 			return errOtherLibraries(names)

@@ -192,7 +192,7 @@ func (r *reader) addPiece(e *entry, p client.Piece) error {
 }
 
 func (r *reader) scanOne(ctx context.Context, key []byte) (_ client.Record, found bool, _ error) {
-	for record, err := range r.Cluster.Scan(ctx, client.Range{Prefix: key, Limit: 1, WithPieces: true, Cut: r.Cut}) {
+	for record, err := range r.Cluster.Scan(ctx, client.Range{Prefix: key, Limit: 1, WithPieces: true, Cut: r.Cut, Loose: r.Cut == nil}) {
 		return record, err == nil && bytes.Equal(record.Key, key), err
 	}
 	return client.Record{}, false, nil

@@ -4,6 +4,8 @@
 // found before the first write, and etcd need not keep an old revision while a slow cluster is written. Package bulk
 // then writes the dataset to the cluster, and reads the keys back to verify them.
 //
+// The source is asked before and after the writing whether it has changed. If so, the import fails.
+//
 // An omission is an item that is left out because the cluster cannot hold it, such as an oversized value or a key of
 // a Redis module.
 //
@@ -20,6 +22,7 @@
 //	a file that only a server can read           rdb_server.go
 //	how collections are read from Redis          redis_collections.go, redis_streams.go
 //	their limits; their writing and comparison   collection_dataset.go; collection_target.go
+//	a source that is written meanwhile           source_change.go, redis_changes.go, redis_dump.go
 //	how a source is reached                      source.go
 //	what is left out, and its list               dataset.go, omissions.go
 //	existing keys, the comparison                target.go

@@ -20,10 +20,10 @@ const maxLeases = 1 << 20
 type Etcd struct {
 	connection Connection
 	client     *clientv3.Client
-	revision   int64
-	// firstKey is the start of the imported range. Etcd.Changed reads this key just to learn etcd's current revision.
-	// An arbitrary key would not do, because the etcd user may have access only to the imported range.
-	firstKey string
+	// prefix, revision and counted describe what Scan has read.
+	prefix   string
+	revision int64
+	counted  KeysByLease
 	// leaseEnds maps a lease's ID to its expiry time in ms since 1970, or to 0 if the lease has ended.
 	leaseEnds map[int64]int64
 }
@@ -59,18 +59,29 @@ func (e *Etcd) Connect(ctx context.Context) (err error) {
 
 // Scan visits the keys with a prefix in their order, and returns the revision at which it has read them all.
 func (e *Etcd) Scan(ctx context.Context, prefix string, visit func(*mvccpb.KeyValue) error) (revision int64, err error) {
-	e.firstKey = cmp.Or(prefix, "\x00")
-	for next := newEtcdPages(e.firstKey, prefix); !next.done; {
-		page, err := e.get(ctx, next.start, clientv3.WithRange(next.end), clientv3.WithLimit(next.limit), clientv3.WithRev(e.revision))
+	e.prefix, e.counted = prefix, KeysByLease{}
+	e.revision, err = e.scan(ctx, func(kv *mvccpb.KeyValue) error {
+		e.counted[kv.Lease]++
+		return visit(kv)
+	})
+	return e.revision, err
+}
+
+// firstKey is the start of the imported range. The etcd user may have access to nothing else.
+func (e *Etcd) firstKey() string { return cmp.Or(e.prefix, "\x00") }
+
+func (e *Etcd) scan(ctx context.Context, visit func(*mvccpb.KeyValue) error) (revision int64, err error) {
+	for next := newEtcdPages(e.firstKey(), e.prefix); !next.done; {
+		page, err := e.get(ctx, next.start, clientv3.WithRange(next.end), clientv3.WithLimit(next.limit), clientv3.WithRev(revision))
 		// Retry with a smaller page if the error suggests that the page was too large. Do so only after etcd has
-		// answered once, which sets e.revision. Before that, a timeout may just mean that etcd is unreachable.
-		if err != nil && e.revision != 0 && ctx.Err() == nil && next.shrinkAfter(err) {
+		// answered once, which sets the revision. Before that, a timeout may just mean that etcd is unreachable.
+		if err != nil && revision != 0 && ctx.Err() == nil && next.shrinkAfter(err) {
 			continue
 		}
 		if err != nil {
 			return 0, e.explain(err)
 		}
-		e.revision = cmp.Or(e.revision, page.Header.Revision)
+		revision = cmp.Or(revision, page.Header.Revision)
 		for _, kv := range page.Kvs {
 			if err := visit(kv); err != nil {
 				return 0, err
@@ -78,7 +89,7 @@ func (e *Etcd) Scan(ctx context.Context, prefix string, visit func(*mvccpb.KeyVa
 		}
 		next.advance(page)
 	}
-	return e.revision, nil
+	return revision, nil
 }
 
 // IsCurrent reports whether a key has not changed since it was read.
@@ -116,14 +127,37 @@ func (e *Etcd) GrantedTTL(ctx context.Context, id int64) (int64, error) {
 	return lease.GrantedTTL, nil
 }
 
-// Changed reports whether etcd was written to since Read began. A change of any key counts, even outside the imported
-// prefix.
+var errPut = errors.New("a key was put")
+
+// Changed implements Source. If etcd has left the revision, it reads the keys again, because ended leases and keys outside
+// the prefix do not count.
 func (e *Etcd) Changed(ctx context.Context) (bool, error) {
-	now, err := e.get(ctx, e.firstKey, clientv3.WithCountOnly())
-	if err != nil {
+	head, err := e.get(ctx, e.firstKey(), clientv3.WithCountOnly())
+	if err != nil || head.Header.Revision == e.revision {
 		return false, e.explain(err)
 	}
-	return now.Header.Revision != e.revision, nil
+	now := KeysByLease{}
+	_, err = e.scan(ctx, func(kv *mvccpb.KeyValue) error {
+		now[kv.Lease]++
+		if kv.ModRevision > e.revision {
+			return errPut
+		}
+		return nil
+	})
+	switch {
+	case errors.Is(err, errPut):
+		return true, nil
+	case err != nil:
+		return false, err
+	}
+	return now.DeletedSince(e.counted, func(id int64) (bool, error) { return e.isAlive(ctx, id) })
+}
+
+// isAlive is false for an expired lease too, whose keys etcd deletes before it forgets the lease.
+func (e *Etcd) isAlive(ctx context.Context, id int64) (bool, error) {
+	delete(e.leaseEnds, id)
+	end, err := e.leaseEnd(ctx, id)
+	return end != 0, e.explain(err)
 }
 
 func (e *Etcd) get(ctx context.Context, key string, options ...clientv3.OpOption) (*clientv3.GetResponse, error) {

@@ -33,6 +33,8 @@ type Import struct {
 	// Into is the destination: a namespace, and a database in it. It receives the Redis database that --db selects,
 	// by default 0. Any other imported databases go to the same namespace, and keep their numbers.
 	Into keyspace.Keyspace
+	// Shortfalls collects that the source has changed.
+	Shortfalls exit.Shortfalls
 
 	result Result
 }
@@ -51,11 +53,14 @@ type Result struct {
 	Differences                           []bulk.Difference
 	// SourceChanged says that the source was written to during the import.
 	SourceChanged bool
+	// shortfall is the error for a source that may have changed.
+	shortfall error
 }
 
-// Check returns an error in two cases:
+// Check returns an error in three cases:
 //   - The import was refused, because the cluster cannot hold some of the data.
 //   - The imported keys differ from what was read from the source.
+//   - The source may have changed since.
 func (r Result) Check() error {
 	switch {
 	case r.Refused:
@@ -64,7 +69,7 @@ func (r Result) Check() error {
 	case len(r.Differences) > 0:
 		return exit.Negative(errors.New(plural.Of(len(r.Differences), "difference")))
 	}
-	return nil
+	return r.shortfall
 }
 
 func (r *Import) isBelow(ctx context.Context, needed level.Level) bool {
@@ -118,7 +123,8 @@ func (r *Import) Run(ctx context.Context, source Source) (Result, error) {
 }
 
 func (r *Import) run(ctx context.Context, kv *client.Client, source Source) error {
-	target := Target{Cluster: kv, Options: r.Options, KeepExisting: r.Merge}
+	// A client may write a key after the target was found empty. That key stays, and shows as a difference.
+	target := Target{Cluster: kv, Options: r.Options, KeepExisting: !r.Overwrite, AnyExpiry: r.Merge}
 	if err := r.checkEmpty(ctx, target, r.Into); err != nil {
 		return err
 	}
@@ -142,11 +148,17 @@ func (r *Import) run(ctx context.Context, kv *client.Client, source Source) erro
 	if r.result.Refused || r.DryRun {
 		return nil
 	}
+	if !r.Shortfalls.Allowed {
+		if err := r.checkSource(ctx, source, "nothing was imported", "stop its writers, and import again"); err != nil {
+			return err
+		}
+	}
 	r.result.Began = true
 	if err := r.copy(ctx, dataset, target); err != nil {
 		return err
 	}
-	r.warnIfChanged(ctx, source)
+	r.result.shortfall = r.checkSource(ctx, source, "the copy may be outdated",
+		"stop its writers, delete the imported keys, and import again")
 	return nil
 }
 
@@ -274,14 +286,9 @@ func (r *Import) explainStop(cause error, unknown int64) error {
 	return exit.WithUnknown(fmt.Errorf("stopped after %s: %w\n%s", plural.Of(r.result.Written, "key"), cause, r.ResumeText(cause)), unknown)
 }
 
-func (r *Import) warnIfChanged(ctx context.Context, source Source) {
+func (r *Import) checkSource(ctx context.Context, source Source, outcome, remedy string) error {
 	changed, err := source.Changed(ctx)
-	if err != nil {
-		r.Terminal.Warnf("cannot tell whether the source has changed during the import: %v", err)
-	}
-	if changed {
-		r.Terminal.Warnf("the source was written to during the import, so changes may be missing, " +
-			"and a collection may lack or repeat elements: are its writers stopped?")
-	}
 	r.result.SourceChanged = changed
+	NoteChange(&r.Shortfalls, changed, exit.CauseOfStop(ctx, err), remedy)
+	return r.Shortfalls.Err(outcome)
 }

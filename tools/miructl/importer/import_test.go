@@ -82,13 +82,13 @@ func TestARepairRefusesARedisThatIsStillWrittenTo(t *testing.T) {
 	admintest.ExpectExit(t, err, exit.CodeNo, "nothing was repaired, because Redis is still written to")
 }
 
-func TestOnlyANewerServerCausesAWarning(t *testing.T) {
+func TestOnlyANewerServerIsAnOmission(t *testing.T) {
 	for want, infos := range map[bool][]map[string]string{
 		false: {{}, {"redis_version": "7.10.0"}, {"redis_version": "8.10.2"}, {"redis_version": "7.2.4", "valkey_version": "9.1.0"}},
 		true:  {{"redis_version": "8.12.0"}, {"redis_version": "9.0.0"}, {"redis_version": "7.2.4", "valkey_version": "9.2.0"}},
 	} {
 		for _, info := range infos {
-			if got := versionWarning(info); (got != "") != want {
+			if got := unknownRelease(info); (got != "") != want {
 				t.Errorf("%v: %q", info, got)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
@@ -43,6 +44,23 @@ type MirrorResult struct {
 	Repaired, Deleted int
 	// Mismatches lists what still differs at the end of the run, after any repair.
 	Mismatches []Mismatch
+	// SourceChanged says that Redis was written to during the comparison.
+	SourceChanged bool
+	// unknown is the reason why SourceChanged could not be found out.
+	unknown error
+}
+
+// Check fails unless the copy is known to equal Redis.
+func (r MirrorResult) Check() error {
+	switch {
+	case len(r.Mismatches) > 0:
+		return exit.Negative(errors.New(plural.Of(len(r.Mismatches), "difference")))
+	case r.unknown != nil:
+		return exit.Incomplete(fmt.Errorf("cannot tell whether Redis has changed during the comparison: %w", r.unknown))
+	case r.SourceChanged:
+		return exit.Incomplete(errors.New("Redis has changed during the comparison, so keys may differ by now: stop its writers, and compare again"))
+	}
+	return nil
 }
 
 // Validate refuses --repair for the root namespace, where a repair could delete the keys of other applications. It
@@ -101,6 +119,8 @@ func (r *MirrorCheck) Run(ctx context.Context, source *Redis) (result MirrorResu
 			}
 			result.Repaired, result.Deleted = len(found)-len(left), max(0, CountSurplus(found)-CountSurplus(left))
 			found = left
+		} else {
+			result.SourceChanged, result.unknown = source.Changed(ctx)
 		}
 		result.Mismatches = found
 		return list.save(pair, found)

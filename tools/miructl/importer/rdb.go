@@ -49,7 +49,7 @@ func (r *RDB) Read(ctx context.Context, prefix string, to *Dataset) error {
 		case e.Kind == rdb.Library:
 			to.addLibrary(r.database, e.Name, e.Source)
 		case e.Kind == rdb.ModuleData:
-			to.warn("the file has data that modules keep outside keys, such as search indexes: it is not copied")
+			to.omitted.Add("data that a module keeps outside keys, such as search indexes", e.Module)
 		case strings.HasPrefix(e.Name, prefix):
 			if err := reading.readKey(file, e); err != nil {
 				return err
@@ -57,17 +57,17 @@ func (r *RDB) Read(ctx context.Context, prefix string, to *Dataset) error {
 		}
 	}
 	to.leaveDatabase()
+	to.omitUnknownRelease(map[string]string{"redis_version": file.RedisRelease, "valkey_version": file.ValkeyRelease})
+	if file.HasKeyMetadata {
+		to.omitted.Add("data that modules attach to ordinary keys", r.name)
+	}
 	warnAbout(file, to)
 	return to.finishLibraries(r.database.Into.Namespace)
 }
 
 func warnAbout(file *rdb.File, to *Dataset) {
-	to.warn(versionWarning(map[string]string{"redis_version": file.RedisRelease, "valkey_version": file.ValkeyRelease}))
 	if file.NewerVersion != "" {
 		to.warn("the file's version, " + file.NewerVersion + ", is newer than this miructl; it was read because all its records are of known kinds")
-	}
-	if file.HasKeyMetadata {
-		to.warn("the file has data that modules attach to ordinary keys: the keys are copied without it")
 	}
 	if !file.Verified {
 		to.warn("the file has no checksum, so damage may go unnoticed")
@@ -141,7 +141,7 @@ func (r *rdbReading) readCollection(file *rdb.File, e rdb.Entry) error {
 	b := r.to.begin(e.Name, e.Type, e.ExpiryMs)
 	var notAdded error
 	err := file.ReadValue(func(element collection.Element) error {
-		notAdded = r.addElement(b, element)
+		notAdded = b.addDecoded(element)
 		return notAdded
 	})
 	switch kind, omitted := errors.AsType[uncarriable](err); {
@@ -149,7 +149,7 @@ func (r *rdbReading) readCollection(file *rdb.File, e rdb.Entry) error {
 		r.to.omit(string(kind), e.Name)
 	case errors.Is(err, rdb.ErrTooLarge):
 		r.to.omit(fmt.Sprintf("%v with an element or a packed node over %d MiB", e.Type, rdb.MaxFileString>>20), e.Name)
-	case notAdded != nil:
+	case notAdded != nil && !errors.As(err, new(scoreError)):
 		return notAdded
 	case err != nil:
 		return r.source.named(err)
@@ -159,7 +159,15 @@ func (r *rdbReading) readCollection(file *rdb.File, e rdb.Entry) error {
 	return nil
 }
 
-func (r *rdbReading) addElement(b *builder, e collection.Element) error {
+// scoreError holds a score that is no number. Its text continues the name of a file.
+type scoreError string
+
+func (s scoreError) Error() string {
+	return fmt.Sprintf("is damaged, since it has the score %.40q: copy it again", string(s))
+}
+
+// addDecoded adds an element as package rdb has decoded it.
+func (b *builder) addDecoded(e collection.Element) error {
 	if b.piece.Type == collection.Hash && hasPassed(int64(e.FieldExpiry())) {
 		return nil
 	}
@@ -168,7 +176,7 @@ func (r *rdbReading) addElement(b *builder, e collection.Element) error {
 		words[i] = string(word)
 	}
 	if b.piece.Type == collection.SortedSet && !normalizeScore(words) {
-		return r.source.named(fmt.Errorf("is damaged, since it has the score %.40q: copy it again", words[1]))
+		return scoreError(words[1])
 	}
 	return b.add(words...)
 }

@@ -20,13 +20,16 @@ const (
 	fetchBytes = 16 << 20
 )
 
-// Redis is a Source that reads the keys of one running Redis server. It uses SCAN, so the result is not a consistent
-// snapshot.
+// Redis is a Source that reads the keys of one running Redis server. It uses SCAN, so the result is of one moment
+// only if [Redis.Changed] is false afterwards.
 type Redis struct {
 	connection Connection
 	database   Database
 	client     *redis.Client
 	info       map[string]string // the fields of the server's INFO at the start of Read
+	calls      map[string]int64  // the result of readCalls just after that, which is empty after a failure
+	// isWritten is set once the server may have changed since "info" was read.
+	isWritten bool
 
 	// lacksFieldExpiry is true if the server cannot expire single fields of a hash. It is set when the server rejects
 	// HPEXPIRETIME as an unknown command.
@@ -59,8 +62,8 @@ func (r *Redis) Read(ctx context.Context, prefix string, to *Dataset) (err error
 	if err := r.connect(ctx); err != nil {
 		return err
 	}
-	to.warn(versionWarning(r.info))
-	r.noteAbsentCommands(ctx, to)
+	to.omitUnknownRelease(r.info)
+	r.noteAbsentCommands(to)
 	if err := r.omitOtherNodes(ctx, to); err != nil {
 		return err
 	}
@@ -83,6 +86,7 @@ func (r *Redis) connect(ctx context.Context) (err error) {
 		}
 		return err
 	}
+	r.calls, _ = r.readCalls(ctx) // Only some steps need them, and those report their absence.
 	if r.info["redis_mode"] == "sentinel" {
 		return errors.New("it is a Sentinel, which holds no keys: name the master")
 	}
@@ -92,9 +96,15 @@ func (r *Redis) connect(ctx context.Context) (err error) {
 	return nil
 }
 
-// versionWarning returns "" unless INFO is of a release after the newest whose keys the import knows. A new type
+func (s *Dataset) omitUnknownRelease(info map[string]string) {
+	if release := unknownRelease(info); release != "" {
+		s.omitted.Add("whatever a release newer than this miructl adds to keys", release)
+	}
+}
+
+// unknownRelease returns "" unless INFO is of a release after the newest whose keys the import knows. A new type
 // of key is listed as omitted, but a new property of a known type would be dropped unnoticed.
-func versionWarning(info map[string]string) string {
+func unknownRelease(info map[string]string) string {
 	server, version, known := "Redis", info["redis_version"], [2]int{8, 10}
 	if ofValkey := info["valkey_version"]; ofValkey != "" {
 		server, version, known = "Valkey", ofValkey, [2]int{9, 1}
@@ -103,19 +113,7 @@ func versionWarning(info map[string]string) string {
 	if _, err := fmt.Sscanf(version, "%d.%d", &has[0], &has[1]); err != nil || slices.Compare(has[:], known[:]) <= 0 {
 		return ""
 	}
-	return fmt.Sprintf("the source is %s %d.%d, and this miructl knows releases up to %d.%d: what later ones add to a key, "+
-		"such as expiries of a set's members, is neither copied nor compared", server, has[0], has[1], known[0], known[1])
-}
-
-// Changed reports whether the data in Redis has changed since the import connected. It can miss a change, because
-// Redis resets its counter of changes whenever it saves to disk.
-func (r *Redis) Changed(ctx context.Context) (bool, error) {
-	const changes = "rdb_changes_since_last_save"
-	now, err := r.readInfo(ctx)
-	if err != nil {
-		return false, r.explain(err)
-	}
-	return now[changes] != r.info[changes] && now[changes] != "0", nil
+	return server + " " + version
 }
 
 func (r *Redis) explain(err error) error {
@@ -127,7 +125,7 @@ func (r *Redis) explain(err error) error {
 	case "NOAUTH", "WRONGPASS":
 		remedy = "; check --source-user and --source-password-file"
 	case "NOPERM":
-		remedy = "; the user needs the keys, and +@read +info +select +cluster|nodes +function|list"
+		remedy = "; the user needs the keys, and +@read +info +select +cluster|nodes +function|list +command|info"
 	case "WRONGTYPE", "NOGROUP":
 		remedy = "; a key was replaced while it was read: stop the writers, or import an RDB file"
 	case "MOVED", "ASK":
@@ -156,7 +154,7 @@ func ParseInfo(reply *redis.StringCmd) (map[string]string, error) {
 // other masters to the import's summary, so the user sees that their keys are not copied. It does not connect to
 // those masters.
 func (r *Redis) omitOtherNodes(ctx context.Context, to *Dataset) error {
-	if r.info["cluster_enabled"] != "1" {
+	if r.info["cluster_enabled"] != "1" || r.database.OneNode {
 		return nil
 	}
 	nodes, err := r.client.ClusterNodes(ctx).Result()
@@ -164,7 +162,7 @@ func (r *Redis) omitOtherNodes(ctx context.Context, to *Dataset) error {
 		const addr, flags, firstSlot = 1, 2, 8
 		if fields := strings.Fields(line); len(fields) > firstSlot && !strings.Contains(fields[flags], "myself") {
 			node, _, _ := strings.Cut(fields[addr], "@")
-			to.omit("other node of the Redis Cluster", node)
+			to.omit("other node of the Redis Cluster (see --one-node)", node)
 		}
 	}
 	return err

@@ -74,7 +74,7 @@ func (r *Redis) readBitmap(ctx context.Context, key string, length int64, to *Da
 	case now < length:
 		return fmt.Errorf("the string %.80q was replaced while it was read: stop the writers, or import an RDB file", key)
 	}
-	return b.finish()
+	return r.complete(ctx, key, b)
 }
 
 func (b *builder) addPatch(p collection.Patch) error {

@@ -113,7 +113,22 @@ func (r *Redis) readCollection(ctx context.Context, key typedKey, first *redis.C
 	if err != nil {
 		return fmt.Errorf("%w, while reading the %v %.80q", err, key.typ, key.name)
 	}
-	return b.finish()
+	if r.isWhole(key.typ, first) {
+		return b.finish()
+	}
+	return r.complete(ctx, key.name, b)
+}
+
+// isWhole reports whether the first page of a collection has all that is read of it. A hash's expiries come separately.
+func (r *Redis) isWhole(t collection.Type, first *redis.Cmd) bool {
+	switch reply := listOf(first.Val()); {
+	case t == collection.List:
+		return len(reply) < firstPageElements
+	case t == collection.Stream, t == collection.Hash && r.mayHaveFieldExpiries():
+		return false
+	default:
+		return reply[0] == "0"
+	}
 }
 
 func (r *Redis) readList(ctx context.Context, key typedKey, page *redis.Cmd, b *builder) error {

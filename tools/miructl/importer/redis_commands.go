@@ -2,9 +2,7 @@ package importer
 
 import (
 	"cmp"
-	"context"
 	_ "embed"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -26,29 +24,23 @@ type AbsentCommand struct {
 	Calls int64  `json:"calls"`
 }
 
-// noteAbsentCommands reads which commands the server has run since its start. The keys can be copied without that, so
-// a failure is only a warning.
-func (r *Redis) noteAbsentCommands(ctx context.Context, to *Dataset) {
-	stats, err := ParseInfo(r.client.Info(ctx, "commandstats"))
-	to.AbsentCommands = absentCommands(stats)
+// noteAbsentCommands looks at the commands that the server has run since its start. The keys can be copied without
+// that, so a failure is only a warning.
+func (r *Redis) noteAbsentCommands(to *Dataset) {
+	to.AbsentCommands = absentCommands(r.calls)
 	switch {
-	case err != nil:
-		to.warn(fmt.Sprintf("cannot tell whether the source's clients use commands that Miruvor lacks: %v", r.connection.Hide(err)))
-	case len(stats) == 0:
-		to.warn("cannot tell whether the source's clients use commands that Miruvor lacks: its INFO commandstats is empty")
+	case len(r.calls) == 0:
+		to.warn("cannot tell whether the source's clients use commands that Miruvor lacks: it does not answer INFO commandstats")
 	case r.info["role"] == "slave":
 		to.warn("the source is a replica: only a dry run on its master shows whether the application uses commands that Miruvor lacks")
 	}
 }
 
-// absentCommands picks from the fields of INFO commandstats. The most frequent command comes first.
-func absentCommands(stats map[string]string) (absent []AbsentCommand) {
+// absentCommands puts the most frequent command first.
+func absentCommands(all map[string]int64) (absent []AbsentCommand) {
 	served := strings.Fields(servedCommands)
-	for field, counters := range stats {
-		name, isCommand := strings.CutPrefix(strings.ToLower(field), "cmdstat_")
-		var calls int64
-		_, _ = fmt.Sscanf(counters, "calls=%d", &calls) // a command that the server has only rejected has none
-		if isCommand && calls > 0 && !slices.Contains(served, name) && !slices.Contains(replicationCommands, name) {
+	for name, calls := range all {
+		if !slices.Contains(served, name) && !slices.Contains(replicationCommands, name) {
 			absent = append(absent, AbsentCommand{kvtext.Escape([]byte(strings.ToUpper(strings.ReplaceAll(name, "|", " ")))), calls})
 		}
 	}

@@ -22,9 +22,9 @@ func TestTheAbsentCommandsThatClientsHaveCalledAreNamed(t *testing.T) {
 }
 
 func TestTheCommandStatisticsOfOtherServersAreUnderstood(t *testing.T) {
-	got := absentCommands(map[string]string{
+	got := absentCommands(callsOf(map[string]string{
 		"cmdstat_client": "calls=3,usec=1", "cmdstat_cluster|slots": "calls=1", "cmdstat_JSON.SET": "calls=7,usec=1", "cmdstat_HGET": "calls=1",
-	})
+	}))
 	if fmt.Sprint(got) != "[{JSON.SET 7}]" {
 		t.Error(got)
 	}

@@ -18,6 +18,10 @@ type Database struct {
 	Into   keyspace.Keyspace
 	// Chosen is true if the user has set Number explicitly, with --db. The source's other databases are then ignored.
 	Chosen bool
+	// OneNode says that the user imports each master of a Redis Cluster separately, so the others are no omission.
+	OneNode bool
+	// InUse says that the import goes on if the server is written to. Each key is then still read as one version.
+	InUse bool
 	// HasDatabases reports whether the destination cluster supports databases other than 0. The answer matters only
 	// for an import without --db:
 	//   - If it is true, the source's other databases are copied too, and keep their numbers.
@@ -115,7 +119,7 @@ func (r *Redis) otherDatabases() (numbers []int) {
 
 // selected returns a new reader for the given database of the same server. The caller must close the reader.
 func (r *Redis) selected(number int) *Redis {
-	one := NewRedis(r.connection, Database{Number: number})
+	one := NewRedis(r.connection, Database{Number: number, InUse: r.database.InUse})
 	one.info = r.info
 	return one
 }

@@ -157,9 +157,10 @@ func TestOtherMastersOfARedisClusterAreReported(t *testing.T) {
 	os.WriteFile(nodes, fmt.Appendf(nil, "%040d :0@0 myself,master - 0 0 1 connected 0-99\n%040d %s@%d master - 0 0 2 connected 100-16383\n",
 		1, 2, loopback(ports[0]), ports[1]), 0o600)
 	s := startRedis(t, "--cluster-enabled", "yes", "--cluster-config-file", nodes)
-	if got := take(t, NewRedis(s.plain, Database{}), ""); got.list != "other node of the Redis Cluster\t"+loopback(ports[0])+"\n" {
+	if got := take(t, NewRedis(s.plain, Database{}), ""); got.list != "other node of the Redis Cluster (see --one-node)\t"+loopback(ports[0])+"\n" {
 		t.Errorf("the list is %q", got.list)
 	}
+	take(t, NewRedis(s.plain, Database{OneNode: true}), "").expectOmitted(t, nil)
 }
 
 func TestBelowTheLevelOfBitmapsALongStringIsOmitted(t *testing.T) {

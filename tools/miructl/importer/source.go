@@ -12,7 +12,7 @@ import (
 type Source interface {
 	// Read copies the keys with the given prefix into a Dataset. It also records there what cannot be copied.
 	Read(ctx context.Context, prefix string, to *Dataset) error
-	// Changed reports whether the source is known to have been written to since Read began.
+	// Changed reports whether the source has changed since Read began, other than by expiry. It fails if it cannot tell.
 	Changed(ctx context.Context) (bool, error)
 	Close()
 }

@@ -24,6 +24,9 @@ type Target struct {
 	Options bulk.Options
 	// KeepExisting makes the import write only the keys that the cluster lacks.
 	KeepExisting bool
+	// AnyExpiry makes the comparison ignore the times of expiries, because an earlier import may have written a key with a
+	// slightly different one. A missing expiry is still a difference.
+	AnyExpiry bool
 }
 
 // Progress counts how much of an import has been written or verified. bulk.Progress counts the keys, and Elements
@@ -47,7 +50,7 @@ func (t Target) FirstKey(ctx context.Context, in keyspace.Keyspace, prefix strin
 		}
 	}
 	for _, r := range ranges {
-		r.Limit, r.KeysOnly = 1, true
+		r.Limit, r.KeysOnly, r.Loose = 1, true, true
 		for record, err := range t.Cluster.Scan(ctx, r) {
 			return record.Key, err
 		}
@@ -56,8 +59,9 @@ func (t Target) FirstKey(ctx context.Context, in keyspace.Keyspace, prefix strin
 }
 
 // ScanRanges scans one range after the other. The last argument supplies the options for each scan. An error ends the
-// iteration.
+// iteration. Without a cut the scans are loose, because they may take long.
 func ScanRanges(ctx context.Context, in Cluster, ranges []keyspace.Range, like client.Range) iter.Seq2[client.Record, error] {
+	like.Loose = like.Cut == nil
 	return func(yield func(client.Record, error) bool) {
 		for _, r := range ranges {
 			like.Start, like.End = r.Start, r.End
@@ -88,12 +92,9 @@ func (t Target) Write(ctx context.Context, s *Dataset, done *Progress) (kept int
 }
 
 // Compare checks the imported keys against the cluster, and returns the differences.
-//
-// With t.KeepExisting, the cluster may have kept a key from an earlier import, with a slightly different expiry time.
-// So in that mode Compare ignores differences in expiry times, but still reports a missing expiry.
 func (t Target) Compare(ctx context.Context, s *Dataset, done *Progress) ([]bulk.Difference, error) {
 	want := s.records()
-	want.anyExpiry = t.KeepExisting
+	want.anyExpiry = t.AnyExpiry
 	ofStrings, err := bulk.Verify(ctx, t.Cluster, want, t.options(), &done.Progress)
 	if err != nil {
 		return nil, err

@@ -45,8 +45,10 @@ func (r *replacement) succeedFormerHead(ctx context.Context, target *gatedPrefix
 	if err := r.write(ctx, target, client.PutOp(r.headKey(), head.Encode())); err != nil {
 		return err
 	}
-	if err := r.write(ctx, target, client.DeleteOp(r.to.Prefix())); err != nil {
-		return err
+	for _, key := range [][]byte{r.to.Prefix(), ImportKey(r.to.Name)} {
+		if err := r.write(ctx, target, client.DeleteOp(key)); err != nil {
+			return err
+		}
 	}
 	return r.fence(ctx, target)
 }
@@ -72,7 +74,7 @@ func (r *replacement) write(ctx context.Context, target *gatedPrefix, op client.
 		return struct{}{}, outcomes[0].Err
 	})
 	if err != nil {
-		return fmt.Errorf("keep the etcd's revision: %w", err)
+		return fmt.Errorf("record the progress in the etcd: %w", err)
 	}
 	return nil
 }

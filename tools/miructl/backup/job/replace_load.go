@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -22,7 +25,7 @@ type Load struct {
 
 	Namespace *pdpb.Namespace
 	// CheckClosed, unless it is nil, sees the keys when no client can change them. After an error they stay, and are served
-	// again. It must be nil if the namespace is already being replaced.
+	// again. It must be nil unless the namespace has all the records that it had when it last served.
 	CheckClosed func(context.Context) error
 	// Records gets the length of the history of the etcd that is replaced.
 	Records func(historyMs uint64) backup.Records
@@ -30,6 +33,14 @@ type Load struct {
 	Bytes int64
 	// Patience is how long one batch is retried.
 	Patience time.Duration
+}
+
+// ImportKey returns the key of a record that shows that an etcd holds nothing but the keys of an unfinished import. A [Load]
+// writes it once the namespace is empty, and deletes it before any client can write. It lies above the etcd's records, so
+// the next replacement deletes it last.
+func ImportKey(namespace string) []byte {
+	_, end := etcd.Prefix(keyspace.EtcdPrefix(namespace)).All()
+	return end
 }
 
 // Run makes the records the only ones of the namespace.
@@ -44,6 +55,10 @@ func (l *Load) Run(ctx context.Context, kv *client.Client) error {
 		retries: bulk.Options{Patience: l.Patience}, to: access.NamespaceOf(l.Namespace), checkClosed: l.CheckClosed,
 	}
 	err := steps.run(ctx, func(ctx context.Context, epoch uint64) error {
+		claim := &gatedPrefix{gate: &kvpb.Gate{Epoch: epoch}}
+		if err := steps.write(ctx, claim, client.PutOp(ImportKey(l.Namespace.Name), nil)); err != nil {
+			return err
+		}
 		r.source.contents = l.Records(steps.formerHead.HistoryMs)
 		return r.writeKeys(ctx, backup.ThroughGate(kv, epoch))
 	})
