@@ -61,6 +61,9 @@ func storeData(t *testing.T, target, raftLog string) {
 		c.ctl("config", "set", "wal.sync-interval", "300ms")
 	}
 	c.ageData()
+	if c.featureLevel().Level >= 16 {
+		c.storeFlush()
+	}
 	if c.featureLevel().Level >= 8 {
 		c.storeChain(dir, raftLog == "disk")
 	}
@@ -120,6 +123,18 @@ func (c *cluster) storeTimeReset(clocks []*wallClock) {
 		}
 		return nil
 	})
+}
+
+// storeFlush leaves the entries of a flush that has needed several steps.
+func (c *cluster) storeFlush() {
+	c.t.Helper()
+	conn := redistest.Dial(c.t, c.router.redis)
+	defer conn.Close()
+	conn.Do("select", "9")
+	conn.Do("eval", "for i = 1, 1100 do redis.call('set', '{flushed}' .. i, 1) end", "0")
+	if got := conn.Do("dbsize") + conn.Do("flushdb") + conn.Do("dbsize"); got != ":1100\r\n+OK\r\n:0\r\n" {
+		c.t.Fatalf("the flush gave %q", got)
+	}
 }
 
 // storeFreeze returns while a script has frozen the root, whose keys expire during each of its runs.
