@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"net/netip"
 	"path"
 	"time"
 
@@ -98,6 +99,8 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 		return p, s.refuse(p, errOfNamespace)
 	case !policy.Enabled() && wanted == client.ForAdministrators && err != nil && mayBeOfNamespace(ctx, policy):
 		return p, s.refuse(p, status.Errorf(codes.Unauthenticated, "%v; they may be those of a namespace: correct them, or send none", err))
+	case !policy.Enabled() && s.isStranger(p, err):
+		return p, s.refuse(p, errStranger)
 	case !policy.Enabled(), p.owner:
 		return p, nil
 	case errors.Is(err, access.ErrBusy):
@@ -116,6 +119,20 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 // Unavailable, so that stores retry instead of exiting. They should not exit, because the mistake may be in the
 // driver's own TLS flags.
 var errUntrusted = client.Untrusted.Err("this cluster has users, and the caller is not known to be one of its processes: " + needsRoles)
+
+var errStranger = status.Error(codes.PermissionDenied, "authentication is off, so this placement driver serves clients without a certificate or credentials "+
+	"only on loopback: give either, or start the placement drivers with --insecure if you trust everyone who can reach them")
+
+// isStranger reports whether the sender is beyond loopback and has proved no identity, although the network is not trusted.
+// Only optional certificates let such a sender connect: without a CA, the daemon does not start beyond loopback.
+func (s *Server) isStranger(p principal, loginErr error) bool {
+	loggedIn := loginErr == nil && p.identity.Method != access.Anonymous
+	if !s.config.TLS.ClientCertOptional || s.config.Insecure || p.Trusted || p.Certificate != nil || loggedIn {
+		return false
+	}
+	from, err := netip.ParseAddrPort(p.Remote)
+	return err != nil || !from.Addr().IsLoopback()
+}
 
 // errOfNamespace refuses administrative calls, because some of them read or delete the keys of any namespace.
 var errOfNamespace = status.Error(codes.PermissionDenied,

@@ -182,6 +182,27 @@ func TestWithoutRolesOnlyLocalCallersAreTrusted(t *testing.T) {
 	}
 }
 
+func TestAnOpenDriverWithOptionalCertificatesRefusesStrangers(t *testing.T) {
+	const afar = "192.0.2.1:1"
+	for name, c := range map[string]struct {
+		sender            principal
+		insecure, refused bool
+	}{
+		"another machine":   {sender: principal{Origin: client.Origin{Remote: afar}}, refused: true},
+		"a trusted network": {sender: principal{Origin: client.Origin{Remote: afar}}, insecure: true},
+		"loopback":          {sender: principal{Origin: client.Origin{Remote: "127.0.0.1:1"}}},
+		"a certificate":     {sender: principal{Origin: client.Origin{Remote: afar, Certificate: []byte{1}}}},
+		"a router":          {sender: principal{Origin: client.Origin{Remote: afar, Trusted: true}}},
+		"a password":        {sender: principal{Origin: client.Origin{Remote: afar}, identity: access.Identity{Method: access.ByPassword}}},
+	} {
+		s := &Server{config: Config{Insecure: c.insecure}}
+		s.config.TLS.ClientCertOptional = true
+		if got := s.isStranger(c.sender, nil); got != c.refused {
+			t.Errorf("%s: refused is %v", name, got)
+		}
+	}
+}
+
 func TestClientsCannotFillTheMemoryOfADriverOrItsRouteUpdates(t *testing.T) {
 	ca, config := tlstest.NewAuthority(t), protected(t)
 	config.TLS = ca.Node(t)

@@ -103,7 +103,8 @@ func (r *Router) onPolicy(record *pdpb.AccessPolicy) {
 	case record.Enabled:
 		r.config.Log.Info("clients must authenticate", "users", len(record.Users))
 	case !r.config.Insecure:
-		r.config.Log.Warn("authentication is off: every client that can connect may read and write all keys; see miructl user --help, or accept this with --insecure")
+		r.config.Log.Warn("authentication is off: clients on loopback may read and write all keys, and others need credentials; " +
+			"see miructl user --help, or serve everyone with --insecure")
 	}
 }
 

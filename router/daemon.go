@@ -35,7 +35,11 @@ func Daemon(c *Config) daemon.Daemon {
 			c.Log, c.TLS, c.MetricsReach = common.Log, common.TLS, common.MetricsReach
 			c.Insecure = common.Insecure
 			c.Memory.StoreHeap = common.HostHeap
-			return New(*c)
+			r, err := New(*c)
+			if err == nil && !c.Insecure {
+				r.guard.RefuseStrangers()
+			}
+			return r, err
 		},
 	}
 }

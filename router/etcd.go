@@ -19,7 +19,7 @@ func (r *Router) openEtcd(port calls.Port, registry *prometheus.Registry) (front
 		Port: port, Cluster: etcd.Dispatched{Calls: port.Calls},
 		MaxTxnOps: r.config.EtcdMaxTxnOps, MaxRequestBytes: r.config.EtcdMaxRequestBytes, ProgressInterval: r.config.EtcdProgressInterval,
 		MaxWatches: r.config.MaxWatches, MaxInflight: r.config.MaxInflight, MaxReceivingBytes: r.config.MaxInflightBytes, UnreadResponses: r.unread,
-		Ready: r.Ready, AllowsHost: r.config.servedHosts().Allow, StorageBytes: r.storageBytes, Advertise: r.memberAddr,
+		Ready: r.Ready, CheckHost: r.hostCheck(), StorageBytes: r.storageBytes, Advertise: r.memberAddr,
 		Recorder: r.recorder, SlowRequest: r.config.SlowRequest,
 		TLS: r.config.TLS, Log: r.config.Log, Metrics: registry,
 	}

@@ -30,11 +30,11 @@ import (
 
 const ownKey = "{__ns:shop__}3:k"
 
-// otherLayoutKey is the only key outside shop that any client of a tenant can name. Others are plain keys, and so its own.
+// otherLayoutKey has the prefix that shop would have if it were spread.
 const otherLayoutKey = "__ns:shop__:3:k"
 
 // foreignKeys lie in the root, in another namespace, and in namespaces whose prefixes resemble that of shop. A tenant
-// can name them with plainkeys.DerivedAgent.
+// can name them if it asks for full keys.
 var foreignKeys = []string{"__db:3__:k", "{__ns:wiki__}3:k", otherLayoutKey, "{__ns:shop2__}3:k"}
 
 // openTenants returns a router, the token of a user with every role in shop, and that of an administrator.
@@ -70,6 +70,10 @@ func openTenantsWith(t *testing.T, authentication bool) (h *livetest.Fixture, te
 
 func withToken(t *testing.T, token string) context.Context {
 	return metadata.AppendToOutgoingContext(livetest.Within(t, time.Minute), "authorization", "Bearer "+token)
+}
+
+func withFullKeys(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, plainkeys.KeysHeader, plainkeys.FullKeys)
 }
 
 // borderCalls has a request for each call of the router's services. KEY stands for a key, SNAPSHOT for the token of
@@ -208,6 +212,7 @@ func TestNoRouteCrossesTheBorderOfANamespace(t *testing.T) {
 func checkBorderRoutes(t *testing.T, h *livetest.Fixture, tenant, _ string) {
 	send := func(method, target, body string) *http.Response {
 		request, _ := http.NewRequestWithContext(livetest.Within(t, time.Minute), method, "http://"+h.Router.HTTPAddr()+target, strings.NewReader(body))
+		request.URL.RawQuery += "&keys=full"
 		request.Header.Set("Authorization", "Bearer "+tenant)
 		response, err := nettest.HTTPClient().Do(request)
 		if err != nil {
@@ -230,7 +235,7 @@ func checkBorderRoutes(t *testing.T, h *livetest.Fixture, tenant, _ string) {
 	}
 	for route, example := range borderRoutes {
 		method, _, _ := strings.Cut(route, " ")
-		for _, key := range []string{ownKey, otherLayoutKey} {
+		for _, key := range append([]string{ownKey}, foreignKeys...) {
 			response := send(method, strings.ReplaceAll(example[0], "KEY", url.QueryEscape(key)), strings.ReplaceAll(example[1], "KEY", key))
 			response.Body.Close()
 			if (response.StatusCode == http.StatusForbidden) != (key != ownKey) {
@@ -246,7 +251,7 @@ func TestTheLoadAndSizeOfOtherNamespacesAreHidden(t *testing.T) {
 		for key, token := range map[string]string{
 			ownKey: tenant, "{__ns:shop__}0:a": admin, "{__ns:shop__}other": admin, "{__ns:wiki__}0:secret": admin, "secret": admin,
 		} {
-			if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(key), Value: []byte("12345")}); err != nil {
+			if _, err := h.KV.Put(withFullKeys(withToken(t, token)), &kvpb.PutRequest{Key: []byte(key), Value: []byte("12345")}); err != nil {
 				t.Fatal(err)
 			}
 		}

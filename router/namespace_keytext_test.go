@@ -19,14 +19,8 @@ import (
 
 const shopPrefix = "{__ns:shop__}0:"
 
-// oddPrefixes begin keys that look like full keys, but are plain for a client of shop. The first two are plain only if it has named shop.
-func oddPrefixes(named bool) []string {
-	all := []string{shopPrefix, "__ns:shop__:0:", "__db:", "__db:3__:", "{__ns:wiki__}0:", "{__ns:shop2__}0:", "__ns:wiki__:0:", "{__ns:shop"}
-	if named {
-		return all
-	}
-	return all[2:]
-}
+// oddPrefixes begin keys that look like full keys, but are plain for a client of shop.
+var oddPrefixes = []string{shopPrefix, "__ns:shop__:0:", "__db:", "__db:3__:", "{__ns:wiki__}0:", "{__ns:shop2__}0:", "__ns:wiki__:0:", "{__ns:shop"}
 
 // keyTrace checks which keys the calls of a tenant send to the stores.
 type keyTrace struct {
@@ -92,7 +86,7 @@ func TestTheTextOfAKeySelectsNothingInAnyCall(t *testing.T) {
 				if !strings.Contains(text, "KEY") {
 					continue
 				}
-				for _, prefix := range oddPrefixes(named) {
+				for _, prefix := range oddPrefixes {
 					key := trace.store(prefix)
 					request, release := withViews(as(), t, h, admin, strings.NewReplacer("KEY", key, ownKey, "k").Replace(text))
 					if strings.HasPrefix(name, "Watch") {
@@ -128,9 +122,9 @@ func withViews(ctx context.Context, t *testing.T, h *livetest.Fixture, admin, te
 func TestTheTextOfAKeySelectsNothingInAnyRoute(t *testing.T) {
 	withAndWithoutAuthentication(t, func(t *testing.T, h *livetest.Fixture, tenant, admin string) {
 		trace := traceKeys(t, h, admin)
-		for selection, named := range map[string]bool{"&namespace=shop": true, "": false} {
+		for _, selection := range []string{"&namespace=shop", ""} {
 			for route := range borderRoutes {
-				for _, prefix := range oddPrefixes(named) {
+				for _, prefix := range oddPrefixes {
 					key := trace.store(prefix)
 					trace.expectPlain(route, key, func() string { return callRoute(t, h, tenant, route, key, selection) })
 				}

@@ -109,14 +109,23 @@ func TestTheCredentialsOfANamespaceAloneSelectIt(t *testing.T) {
 				break
 			}
 		}
-		for _, other := range []string{"a", "__db:a", "{__ns:wiki__}0:a"} {
-			_, err = c.Txn(t.Context(), client.Txn{Then: []client.Op{client.PutOp([]byte(other), nil), client.PutOp([]byte(full), nil)}})
-			if !strings.Contains(fmt.Sprint(err), "either all its keys") {
-				t.Errorf("%s and a full key in one request: %v", other, err)
-			}
-		}
-		if got := scannedKeys(t, h.Client(t, client.Options{Token: admin}), client.Range{}); !slices.Equal(got, []string{full}) {
+		stored := []string{full, shopPrefix + full}
+		if got := scannedKeys(t, h.Client(t, client.Options{Token: admin}), client.Range{}); !slices.Equal(got, stored) {
 			t.Errorf("the cluster has %q", got)
+		}
+		c = h.Client(t, client.Options{Token: tenant, FullKeys: true})
+		if got := scannedKeys(t, c, client.Range{Prefix: []byte(shopPrefix)}); !slices.Equal(got, stored) {
+			t.Errorf("with full keys, the tenant has %q", got)
+		}
+		if _, err = c.Put(t.Context(), []byte(plain), nil); !strings.Contains(fmt.Sprint(err), "begin its keys with "+shopPrefix) {
+			t.Errorf("a plain key of a client with full keys: %v", err)
+		}
+		for _, ctx := range []context.Context{
+			selecting(withFullKeys(withToken(t, tenant)), "shop", "0"), metadata.AppendToOutgoingContext(withToken(t, tenant), plainkeys.KeysHeader, "other"),
+		} {
+			if _, err := h.KV.Get(ctx, &kvpb.GetRequest{Key: []byte(full)}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
+				t.Errorf("unclear metadata: %v", err)
+			}
 		}
 	})
 }
@@ -225,10 +234,11 @@ func TestAUserOfANamespaceNeedsNoRoleForItsOwnKeysWhileAuthenticationIsOff(t *te
 			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}},
 			Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Tokens: []*pdpb.Secret{secret}}},
 		})
-		if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(otherLayoutKey)}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED {
+		ctx := withFullKeys(withToken(t, token))
+		if _, err := h.KV.Put(ctx, &kvpb.PutRequest{Key: []byte(otherLayoutKey)}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED {
 			t.Errorf("a key outside the namespace: %v", err)
 		}
-		if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {
+		if _, err := h.KV.Put(ctx, &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {
 			t.Errorf("a full key: %v", err)
 		}
 		if got := scannedKeys(t, h.Client(t, client.Options{Token: token, Database: 3}), client.Range{}); !slices.Equal(got, []string{"k"}) {

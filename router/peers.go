@@ -32,7 +32,7 @@ func (r *Router) joinRouters() error {
 		Dial: func(addr string) (*grpc.ClientConn, error) {
 			return dial.GRPC("passthrough:///"+addr, append(callstream.DialOptions(creds), r.config.Dial.Option())...)
 		},
-		IsNode:    func(ctx context.Context) bool { return r.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) },
+		IsNode:    r.isRouter,
 		OnRefusal: func(ctx context.Context, cause string) { guard.From(ctx).AuditRefusal("forward", cause) },
 		OnUsage:   r.guard.AcceptUsage,
 		Log:       r.config.Log,
@@ -43,6 +43,14 @@ func (r *Router) joinRouters() error {
 	relaypb.RegisterRelayServer(r.grpc.Services(), relay{r.mesh})
 	r.grpc.RegisterDiagnostics(r.readPage, creds)
 	return nil
+}
+
+// isRouter reports whether the sender of a call counts as a router, which may publish and subscribe to every channel.
+// Without a CA, nothing but its address tells it from a client.
+func (r *Router) isRouter(ctx context.Context) bool {
+	from, known := peer.FromContext(ctx)
+	sender := tlsconfig.PeerFrom(ctx)
+	return known && r.config.TLS.AdmitsAsNode(sender) && (sender.Verified || r.guard.TrustsAddress(from.Addr))
 }
 
 func (r *Router) readPage(ctx context.Context, req *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error) {

@@ -158,7 +158,7 @@ func TestTheCredentialsOfANamespaceSufficeForASnapshot(t *testing.T) {
 		if _, err := c.Put(t.Context(), []byte("k"), []byte("1")); err != nil {
 			t.Fatal(err)
 		}
-		for _, key := range []string{"k", "{__ns:shop__}0:k"} {
+		for key, c := range map[string]*client.Client{"k": c, "{__ns:shop__}0:k": h.Client(t, client.Options{Token: tenant, FullKeys: true})} {
 			s := takeSnapshot(t, c, key)
 			_, found, err := s.Get(t.Context(), []byte(key))
 			if got := snapshotPairs(t, s, client.Range{}); got != key+"=1" || !found {

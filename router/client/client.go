@@ -48,16 +48,16 @@ type Options struct {
 	// selection's prefix to each key, and strips it from results. Scans and other ranges stay within the selection.
 	// Namespace defaults to that of the user or token, or else to the root namespace.
 	//
-	// Nothing is selected if Namespace, Database and PlainKeys are all unset. The client then sees the keys of all
-	// namespaces, with their prefixes. But if its user or token belongs to a namespace, a call that has no key with
-	// that namespace's prefix uses its database 0. So name the namespace if your users choose the names of keys: they
-	// could otherwise reach another key by writing its prefix.
+	// If Namespace, Database and PlainKeys are all unset, the credentials of a namespace select its database 0. Any
+	// other client then sees full keys: those of all namespaces, with their prefixes.
 	Namespace string
 	Database  int
-	// PlainKeys matters only if the fields Namespace and Database are both zero. If it is true, the client sees the
-	// keys of database 0, as a Redis client does. If it is false, the client sees keys as they are stored, with the
-	// prefix of their namespace and database.
+	// PlainKeys selects database 0 if the fields Namespace and Database are both zero. A client of the root then sees
+	// its keys as a Redis client does, and none of another database or namespace.
 	PlainKeys bool
+	// FullKeys makes a client with the credentials of a namespace use keys as they are stored, with the prefix of their
+	// namespace and database. It excludes the three fields above.
+	FullKeys bool
 	// Log receives one message with the cause of each outage. It also gets one warning of a condition on version 0.
 	// If it is nil, nothing is logged.
 	Log *slog.Logger

@@ -47,6 +47,9 @@ func newEndpoint(ctx context.Context, addr string, o Options, tokens *tokens, se
 	}
 	options := append(callstream.DialOptions(o.Credentials), authorization, dial.FromContext(ctx).Option(), grpc.WithDefaultServiceConfig(shuffleAddresses))
 	options = append(options, selection.dialOptions()...)
+	if o.FullKeys {
+		options = append(options, grpc.WithPerRPCCredentials(fullKeys{}))
+	}
 	if agent := plainkeys.AgentOf(ctx); agent != "" {
 		options = append(options, grpc.WithUserAgent(agent))
 	}

@@ -26,8 +26,11 @@ type selection struct {
 }
 
 func newSelection(o Options) (*selection, error) {
-	if o.Namespace == "" && o.Database == 0 && !o.PlainKeys {
+	switch {
+	case o.Namespace == "" && o.Database == 0 && !o.PlainKeys:
 		return nil, nil
+	case o.FullKeys:
+		return nil, errors.New("client: give FullKeys without Namespace, Database and PlainKeys")
 	}
 	database := strconv.Itoa(o.Database)
 	s := &selection{pairs: []string{plainkeys.DatabaseHeader, database}}
@@ -41,6 +44,15 @@ func newSelection(o Options) (*selection, error) {
 	}
 	return s, nil
 }
+
+// fullKeys adds the metadata of Options.FullKeys to each call.
+type fullKeys struct{}
+
+func (fullKeys) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{plainkeys.KeysHeader: plainkeys.FullKeys}, nil
+}
+
+func (fullKeys) RequireTransportSecurity() bool { return false }
 
 func (s *selection) dialOptions() []grpc.DialOption {
 	if s == nil {

@@ -7,6 +7,7 @@ import "context"
 const (
 	// DerivedAgent is for a client that derives its full keys from a namespace's layout whenever it starts, as a restore or
 	// an import does. Unlike a client with fixed full keys, it works again after the namespace is spread.
+	// The agent implies [KeysHeader].
 	DerivedAgent = "miructl-derived-keys"
 	// LoadAgent is for a client that writes the keys of a file, which may be the output of a scan.
 	LoadAgent = "miructl-loaded-keys"

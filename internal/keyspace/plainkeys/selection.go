@@ -8,7 +8,6 @@
 //	to change                               edit
 //	how a client selects; its metadata      selection.go
 //	keys of requests, responses, changes    keys.go
-//	whether a request has full keys         fullkeys.go
 //	what miructl says about its keys        agent.go
 //	scans and range deletions               ranges.go
 //	which selection a caller may make       router/internal/tenant/guard/selection.go
@@ -17,6 +16,7 @@
 package plainkeys
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -32,7 +32,13 @@ const (
 	// was created again. The client first learns the prefix from the response to an empty BatchGet. It then sends the
 	// prefix in this header with later calls. The router refuses a call whose prefix is out of date.
 	PrefixHeader = "miruvor-prefix"
+	// KeysHeader, with the value FullKeys, asks the router to translate no key. Without it, the credentials of a
+	// namespace select its database 0.
+	KeysHeader = "miruvor-keys"
 )
+
+// FullKeys is the only value of [KeysHeader], and of the URL parameter "keys".
+const FullKeys = "full"
 
 // Service is an alias of the gRPC service KV. Clients use it when they select a namespace or database in a call's
 // metadata.
@@ -98,6 +104,17 @@ func Parse(namespace, database, confirmed []string) (Selection, error) {
 	var err error
 	s.Database, err = ParseDatabase(database[0])
 	return s, err
+}
+
+// CheckFullKeys validates the values of [KeysHeader]. "selects" says that the call also names a namespace or a database.
+func CheckFullKeys(values []string, selects bool) error {
+	switch {
+	case len(values) != 1 || values[0] != FullKeys:
+		return fmt.Errorf("the kind of keys is %.40q: give %q once, or leave it out for plain keys", strings.Join(values, ","), FullKeys)
+	case selects:
+		return errors.New("full keys name their namespace and database themselves: ask for full keys, or select a namespace or database, but not both")
+	}
+	return nil
 }
 
 // ParseDatabase reads the number of a database.

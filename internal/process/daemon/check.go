@@ -29,6 +29,9 @@ func (o *instance) load() (err error) {
 	if err != nil {
 		return o.config.Locate(err)
 	}
+	if err := d.Addresses.checkReach(flags, o.common); err != nil {
+		return o.config.Locate(err)
+	}
 	o.common.MetricsReach.AlsoLoopback = d.Addresses.placeMetrics(flags)
 	o.settings = o.config.Settings()
 	return nil

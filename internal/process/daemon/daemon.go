@@ -77,7 +77,7 @@ type Daemon struct {
 type Common struct {
 	Log *slog.Logger
 	TLS tlsconfig.Files
-	// Insecure silences the warnings about an unsecured cluster.
+	// Insecure lets the daemon serve other machines without authentication, and silences the warnings about that.
 	Insecure bool
 	// MetricsReach says which clients, local or remote, can read the daemon's metrics and profiles.
 	MetricsReach telemetry.Reach
@@ -162,7 +162,8 @@ func (d Daemon) version() string {
 
 func (o *instance) commonFlags(f *pflag.FlagSet) {
 	o.tlsFlags(f)
-	f.BoolVar(&o.common.Insecure, "insecure", false, "trust the network: do not warn about missing TLS or users, and allow users without --tls-require-role")
+	f.BoolVar(&o.common.Insecure, "insecure", false,
+		"trust the network: serve other machines without certificates or users, do not warn about that, and allow users without --tls-require-role")
 	f.StringVar(&o.pidFile, "pid-file", "", "write the process id to this `file`, and remove it at the end")
 	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default $GOMAXPROCS, else the container's CPU limit, else all)")
 	f.Var(&o.memory, "memory",

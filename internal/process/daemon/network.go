@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -17,6 +19,8 @@ type Addresses struct {
 	// Listen and Optional hold the names of the flags that give addresses to listen on. The flags in Optional also
 	// accept "off".
 	Listen, Optional []string
+	// Internal names the flags of Listen whose ports serve the cluster's processes, which only a certificate identifies.
+	Internal []string
 	// Dial covers the flags that hold an address to connect to, including addresses that this daemon advertises to
 	// others. It maps each flag's name to a function that checks the address's syntax.
 	Dial map[string]address.Form
@@ -45,6 +49,23 @@ func (a Addresses) check(flags *pflag.FlagSet, log *slog.Logger) error {
 			}
 		}
 		earlier = append(earlier, flag)
+	}
+	return nil
+}
+
+// checkReach refuses an internal port that other machines could use without a certificate. It would give them all data,
+// whatever users the cluster has.
+func (a Addresses) checkReach(flags *pflag.FlagSet, c Common) error {
+	if c.Insecure || c.TLS.CA != "" {
+		return nil
+	}
+	for _, name := range a.Internal {
+		addr := flags.Lookup(name).Value.String()
+		host, _, err := net.SplitHostPort(addr)
+		if err == nil && !net.ParseIP(host).IsLoopback() && !strings.EqualFold(host, "localhost") {
+			return fmt.Errorf("--%s %s is not a loopback address, and everyone who reaches it could read and change all data: "+
+				"set --tls-ca, --tls-cert and --tls-key (docs/operations/security.md), or --insecure if you trust the network", name, addr)
+		}
 	}
 	return nil
 }

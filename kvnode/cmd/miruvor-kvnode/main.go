@@ -22,8 +22,9 @@ func main() {
 		Essential: []string{"data-dir", "pd", "addr", "advertise-addr", "metrics-addr", "label", "raft-log-dir", "router-config"},
 		Obsolete:  []string{"malloc-tuning"},
 		Addresses: daemon.Addresses{
-			Listen: []string{"addr", "metrics-addr"},
-			Dial:   map[string]address.Form{"advertise-addr": address.Dial, "pd": address.GRPC},
+			Listen:   []string{"addr", "metrics-addr"},
+			Internal: []string{"addr"},
+			Dial:     map[string]address.Form{"advertise-addr": address.Dial, "pd": address.GRPC},
 		},
 		Memory:   daemon.Memory{Min: memory.MinStore, Divide: o.divide},
 		Required: []string{"data-dir"},

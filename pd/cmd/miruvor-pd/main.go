@@ -24,7 +24,8 @@ func main() {
 			"initial-stores", "shards", "raft-log", "admin-password-file",
 		},
 		Addresses: daemon.Addresses{
-			Listen: []string{"addr", "etcd-client-addr", "etcd-peer-addr", "metrics-addr"},
+			Listen:   []string{"addr", "etcd-client-addr", "etcd-peer-addr", "metrics-addr"},
+			Internal: []string{"addr", "etcd-client-addr", "etcd-peer-addr"},
 			Dial: map[string]address.Form{
 				"advertise-addr": address.Dial, "initial-cluster": address.Members, "join": address.Etcd, "etcd-endpoints": address.Etcd,
 			},

@@ -269,11 +269,11 @@ func (c Config) embedded(log *zap.Logger) (*embed.Config, error) {
 	conf.WarningUnaryRequestDuration = embed.DefaultWarningUnaryRequestDuration
 	conf.ZapLoggerBuilder = embed.NewZapLoggerBuilder(log)
 
+	// etcd's JSON gateway would let any page in a browser that reaches this port read and write the cluster's records.
+	conf.EnableGRPCGateway = false
+
 	if c.TLS.Enabled() {
 		conf.ClientTLSInfo, conf.PeerTLSInfo = c.tls(), c.tls()
-		// Turn off etcd's JSON gateway if node certificates are required. The gateway connects to etcd's own port,
-		// and that connection would fail the certificate check.
-		conf.EnableGRPCGateway = !c.TLS.RequireRole
 	}
 	return conf, nil
 }

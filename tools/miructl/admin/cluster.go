@@ -33,9 +33,10 @@ type Cluster struct {
 	Dial dial.Func
 	// Credentials returns the caller's login. It is called before each connection, and may prompt at the first call.
 	Credentials func() (access.Credentials, error)
-	// Selection is the namespace and database for commands such as `miructl kv get`. If it is nil, keys are used as
-	// given, including any namespace prefix.
+	// Selection is the namespace and database for commands such as `miructl kv get`. If it is nil, the credentials decide.
 	Selection *plainkeys.Selection
+	// FullKeys makes such commands use keys as they are stored, also with the credentials of a namespace.
+	FullKeys bool
 	// KeysFromUser says that the user names the keys. Other commands derive full keys from the namespace's layout.
 	KeysFromUser bool
 	// Warnings, if set, receives the log of the client that talks to the routers. The log tells the user when the
@@ -142,7 +143,7 @@ func (c *Cluster) OpenKV(ctx context.Context, routers ...string) (*client.Client
 	if err != nil {
 		return nil, err
 	}
-	options := client.Options{Timeout: c.Timeout, Credentials: credentials, User: user.User, Password: user.Secret}
+	options := client.Options{Timeout: c.Timeout, Credentials: credentials, User: user.User, Password: user.Secret, FullKeys: c.FullKeys}
 	// A token may be rotated while the command runs. So give the client a TokenSource, which fetches the current
 	// token. Do this only if the login has no user name, because a TokenSource cannot supply one.
 	if user.User == "" && access.IsToken(user.Secret) {

@@ -21,10 +21,12 @@ func newKV(e *env) *cobra.Command {
 		newKVGet(e), newKVPut(e), newKVCas(e), newKVDel(e), newKVDelRange(e), newKVTxn(e), newKVScan(e), newKVBiggest(e),
 		newKVWatch(e), newKVLoad(e), newKVVerify(e))
 	e.addSelectionFlags(cmd.PersistentFlags())
+	cmd.MarkFlagsMutuallyExclusive("full-keys", "namespace")
+	cmd.MarkFlagsMutuallyExclusive("full-keys", "database")
 	return cmd
 }
 
-// addSelectionFlags adds --namespace and --database. Both refuse an empty value, so that an unset shell variable
+// addSelectionFlags adds --namespace, --database and --full-keys. The first two refuse an empty value, so that an unset shell variable
 // cannot select the wrong keys.
 func (e *env) addSelectionFlags(flags *pflag.FlagSet) {
 	var selection plainkeys.Selection
@@ -38,6 +40,7 @@ func (e *env) addSelectionFlags(flags *pflag.FlagSet) {
 		selection.Database, err = plainkeys.ParseDatabase(given)
 		return err
 	})
+	flags.BoolVar(&e.FullKeys, "full-keys", false, "use keys with the prefix of their namespace and database, also with the credentials of a namespace")
 }
 
 // recordView is a record for output. Its key and value have the backslash escapes of package kvtext, because JSON

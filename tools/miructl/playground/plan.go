@@ -89,11 +89,6 @@ func (p plan) routerNode(c Config, ports *planner, offset int) node {
 	if c.Combined {
 		n.spec = proc.Spec{Args: router.Args(append(flags, "--stop-timeout="+routerGrace.String())...)}
 	}
-	if c.AdminPassword == "" {
-		// Refuse HTTP requests unless their Host header is localhost or an IP address. The cluster has no password,
-		// so a web page could otherwise reach it through DNS rebinding.
-		n.spec.Args = append(n.spec.Args, "--http-hosts=localhost")
-	}
 	if c.NoPassword {
 		// Allow the web console to be opened as "localhost" or by the router's IP address. Without a password, the
 		// console refuses a remote browser unless the URL's host is in --console-hosts. If the playground runs in a

@@ -16,7 +16,7 @@ import (
 //
 // [Row.Admit] takes these steps, and returns the first refusal:
 //
-//  1. namespace: Scope and Selects
+//  1. namespace: Scope
 //  2. the call's own checks: Prepare
 //  3. shutdown: WhileStopping
 //  4. rights: Administers and Ranges
@@ -32,8 +32,7 @@ type Row[M any] struct {
 	// Action names the call in the audit log.
 	Action string
 	Scope  Scope
-	// Selects returns the part of the message whose keys decide whether the client's own namespace is selected, as for
-	// guard.SelectOwn. Nil selects nothing. Without the function, the whole message decides.
+	// Selects has no effect.
 	Selects func(M) any
 	// Prepare validates the message, and may add the prefix of Call.Keys to its keys.
 	Prepare func(Call, M) *kvpb.ErrorDetail
@@ -95,22 +94,20 @@ type Call struct {
 // Admit decides whether a call may run. The context must have the caller of [Port.Identify]. A refused call needs no
 // [Call.Done].
 func (row *Row[M]) Admit(ctx context.Context, r *Runner, m M) (Call, *kvpb.ErrorDetail) {
-	return row.AdmitSelected(row.Select(ctx, r, m, Call{}), m)
+	return row.AdmitSelected(row.Select(ctx, r, Call{}), m)
 }
 
 // Select is the first step of [Row.Admit], for a call that must know its namespace before the others. It waits while the
 // namespace switches its layout. The requests of one batch wait only once, because each passes the previous result.
-func (row *Row[M]) Select(ctx context.Context, r *Runner, m M, previous Call) Call {
+func (row *Row[M]) Select(ctx context.Context, r *Runner, previous Call) Call {
 	c := Call{Context: ctx, Caller: guard.From(ctx), runner: r}
 	if row.Scope == Anywhere || c.Caller.Protocol().Selects == protocol.ByLogin {
 		c.Refusal = c.Caller.Authenticate(row.Action, "")
 		return c
 	}
 	if row.Scope == InNamespace {
-		if keys := row.selecting(m); keys != nil {
-			c.Context = guard.SelectOwn(ctx, keys)
-			c.Caller = guard.From(c.Context)
-		}
+		c.Context = guard.SelectOwn(ctx)
+		c.Caller = guard.From(c.Context)
 	}
 	if c.Caller == previous.Caller {
 		return previous
@@ -121,13 +118,6 @@ func (row *Row[M]) Select(ctx context.Context, r *Runner, m M, previous Call) Ca
 			"%s concerns the whole cluster: use a client without a namespace and a database", row.Action)
 	}
 	return c
-}
-
-func (row *Row[M]) selecting(m M) any {
-	if row.Selects == nil {
-		return m
-	}
-	return row.Selects(m)
 }
 
 // AdmitSelected takes the remaining steps of [Row.Admit] for a result of [Row.Select].

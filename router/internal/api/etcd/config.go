@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -45,8 +46,8 @@ type Config struct {
 	CreateNamespace func(context.Context) error
 	// Ready returns why the router cannot serve, or nil.
 	Ready func() error
-	// AllowsHost reports whether JSON is served under a Host header.
-	AllowsHost func(header string) bool
+	// CheckHost refuses a Host header under which JSON is not served.
+	CheckHost func(header string) *kvpb.ErrorDetail
 	// StorageBytes returns the size of a namespace.
 	StorageBytes func(context.Context, guard.Namespace) uint64
 	// Advertise turns the port's address into the one at which clients reach it.
@@ -159,8 +160,8 @@ func (c Config) withDefaults() Config {
 	if c.Ready == nil {
 		c.Ready = func() error { return nil }
 	}
-	if c.AllowsHost == nil {
-		c.AllowsHost = func(string) bool { return true }
+	if c.CheckHost == nil {
+		c.CheckHost = func(string) *kvpb.ErrorDetail { return nil }
 	}
 	if c.StorageBytes == nil {
 		c.StorageBytes = func(context.Context, guard.Namespace) uint64 { return 0 }

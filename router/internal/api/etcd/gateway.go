@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // gateway serves the methods as JSON, in the form that etcd's gateway has, and the pages for probes.
@@ -78,9 +79,12 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // accept refuses what another site's page has sent, and returns the context that a gRPC call would have.
 func (g *gateway) accept(r *http.Request) (context.Context, error) {
-	if !g.config.AllowsHost(r.Host) {
-		return nil, status.Errorf(codes.PermissionDenied,
-			"miruvor: this router does not serve the host name %.256q: use its IP address, or add the name to --http-hosts", r.Host)
+	switch d := g.config.CheckHost(r.Host); {
+	case d == nil:
+	case d.Reason == kvpb.Reason_REASON_NOT_READY:
+		return nil, status.Error(codes.Unavailable, "miruvor: "+d.Message)
+	default:
+		return nil, status.Error(codes.PermissionDenied, "miruvor: "+d.Message)
 	}
 	if err := g.origin.Check(r); err != nil {
 		return nil, status.Errorf(codes.PermissionDenied, "miruvor: a page of another origin may not call this port: %v", err)

@@ -21,12 +21,6 @@ import (
 var batchGet = calls.Row[*kvpb.BatchGetRequest]{
 	Action: "batch_get", Prepare: prepareGets, Cost: costOfGets,
 	WhileStopping: true, // The reads of an HTTP batch follow its writes.
-	Selects: func(r *kvpb.BatchGetRequest) any {
-		if len(r.Keys) == 0 { // an empty batch only tests the credentials
-			return nil
-		}
-		return r
-	},
 }
 
 // BatchGet reads all keys concurrently. Reads that go to the same store share messages.

@@ -22,8 +22,7 @@ type loadCall struct {
 
 var loadPieces = calls.Row[*loadCall]{
 	Action: "load", Prepare: prepareLoads,
-	Selects: func(l *loadCall) any { return l.loads },
-	Cost:    func(l *loadCall) calls.Cost { return l.cost },
+	Cost: func(l *loadCall) calls.Cost { return l.cost },
 }
 
 // Load writes one chunk of a collection's elements, as returned by Dump. If the request has an expiry, that is set in

@@ -221,9 +221,7 @@ func (s *Service) parseCut(token []byte) (*cut.Cut, *kvpb.ErrorDetail) {
 	return c, d
 }
 
-var scanCut = calls.Row[*kvpb.ScanCutRequest]{
-	Action: "scan", Cost: calls.CostOfMessage[*kvpb.ScanCutRequest], Selects: func(r *kvpb.ScanCutRequest) any { return r.Scan },
-}
+var scanCut = calls.Row[*kvpb.ScanCutRequest]{Action: "scan", Cost: calls.CostOfMessage[*kvpb.ScanCutRequest]}
 
 // RecordsOfCut is like Records, but reads from a cut (B4). The caller needs the same permissions: knowing the token that
 // identifies the cut grants no access.

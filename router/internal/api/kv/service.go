@@ -50,7 +50,7 @@ var oneRequest = calls.Row[*kvpb.Request]{
 
 // Do executes one request and waits for its response.
 func (s *Service) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
-	call := oneRequest.Select(ctx, s.calls, r, calls.Call{})
+	call := oneRequest.Select(ctx, s.calls, calls.Call{})
 	if call.Refusal == nil && call.Caller.PredatesSpread(r.Session) {
 		if stored := s.recall(call.Context, call.Keys, r); stored != nil {
 			return calls.Unwrap(stored)

@@ -51,8 +51,8 @@ type Config struct {
 	Tracer *tracing.Tracer
 	// Console returns the handler of the paths under ConsolePath. If it is nil, there is no console.
 	Console func(Host) http.Handler
-	// Hosts are the names that requests may have in their Host header. An empty list allows any name.
-	Hosts Hosts
+	// CheckHost refuses a Host header. Nil allows every name.
+	CheckHost func(header string) *kvpb.ErrorDetail
 	// TLS secures the connections. If it is nil, they are not encrypted.
 	TLS *tls.Config
 	// DefaultTimeout bounds a request that names no timeout. Default 10 s. It does not bound a whole scan, which may

@@ -2,11 +2,14 @@ package rest
 
 import (
 	"fmt"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // Hosts lists the names under which a server may be reached.
@@ -35,14 +38,30 @@ func (h Hosts) Has(name string) bool {
 }
 
 // Allow reports whether a request with the given Host header may be served. IP addresses, localhost and the names in
-// h are allowed. If h is empty, every host is allowed.
+// h are allowed.
 func (h Hosts) Allow(header string) bool {
 	// Allow a request without a Host header. Host names are restricted only to stop DNS rebinding. That attack needs
 	// a browser, and browsers always send the header.
-	if len(h) == 0 || header == "" {
+	if header == "" {
 		return true
 	}
 	name := (&url.URL{Host: header}).Hostname()
 	_, err := netip.ParseAddr(name)
 	return err == nil || strings.EqualFold(name, "localhost") || h.Has(name)
+}
+
+// admitHost answers a request whose Host header is refused, and then returns false.
+func (h *handler) admitHost(w http.ResponseWriter, r *http.Request) bool {
+	if h.config.CheckHost == nil {
+		return true
+	}
+	switch d := h.config.CheckHost(r.Host); {
+	case d == nil:
+		return true
+	case d.Reason == kvpb.Reason_REASON_NOT_READY:
+		refuseRequest(w, r, d)
+	default:
+		refuseAs(w, http.StatusForbidden, d)
+	}
+	return false
 }

@@ -3,10 +3,17 @@ package rest
 import (
 	"net/http"
 	"testing"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 func TestOnlyListedHostNamesAreServed(t *testing.T) {
-	listing, other := open(t, Config{Hosts: Hosts{"db.example.org"}}), open(t, Config{})
+	listing, other := open(t, Config{CheckHost: func(header string) *kvpb.ErrorDetail {
+		if (Hosts{"db.example.org"}).Allow(header) {
+			return nil
+		}
+		return invalid("not listed")
+	}}), open(t, Config{})
 	for host, want := range map[string]int{
 		"db.example.org": http.StatusOK, "DB.Example.org:7402": http.StatusOK, "localhost:7402": http.StatusOK,
 		"10.0.0.1:7402": http.StatusOK, "[::1]:7402": http.StatusOK,

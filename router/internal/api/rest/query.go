@@ -34,11 +34,14 @@ func queryOf(r *http.Request) *query {
 	return q
 }
 
-// selectKeyspace selects the caller's namespace and database from the URL parameters "namespace" and "database".
+// selectKeyspace selects the caller's namespace and database from the URL parameters "namespace", "database" and "keys".
 // Every route accepts these parameters.
 func (q *query) selectKeyspace(caller *guard.Caller) {
 	if namespace, database := q.values["namespace"], q.values["database"]; len(namespace)+len(database) > 0 {
 		caller.Select(namespace, database, nil)
+	}
+	if keys := q.values["keys"]; len(keys) > 0 {
+		caller.SelectFullKeys(keys)
 	}
 }
 
@@ -174,7 +177,7 @@ const maxDuration = time.Duration(1<<63 - 1)
 // parameter that was not read is an error too, so that a typo is not silently ignored.
 func (q *query) done() *kvpb.ErrorDetail {
 	for name := range q.values {
-		if !slices.Contains(q.known, name) && name != "namespace" && name != "database" {
+		if !slices.Contains(q.known, name) && name != "namespace" && name != "database" && name != "keys" {
 			q.fail(invalid("unknown parameter %q; this route accepts %s, namespace, database", name, strings.Join(q.known, ", ")))
 		}
 	}

@@ -103,8 +103,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		defer h.multiplexed.Release(1)
 	}
-	if !h.config.Hosts.Allow(r.Host) {
-		refuseAs(w, http.StatusForbidden, invalid("this router does not serve the host name %.256q: use its IP address, or add the name to --http-hosts", r.Host))
+	if !h.admitHost(w, r) {
 		return
 	}
 	// Reject cross-site writes from browsers.

@@ -40,4 +40,7 @@ func selectKeyspace(caller *guard.Caller, call *tap.Info) {
 	if isPlainKV || (len(namespace)+len(database) > 0 && strings.HasPrefix(call.FullMethodName, kvMethods)) {
 		caller.Select(namespace, database, call.Header[plainkeys.PrefixHeader])
 	}
+	if keys := call.Header[plainkeys.KeysHeader]; len(keys) > 0 {
+		caller.SelectFullKeys(keys)
+	}
 }

@@ -45,7 +45,7 @@ func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answer
 	unclaimed := claimSlot(ctx)
 	var call calls.Call
 	for _, r := range requests {
-		call = streamed.Select(ctx, s.calls, r, call)
+		call = streamed.Select(ctx, s.calls, call)
 		switch refused := cmp.Or(call.Refusal, unclaimed); {
 		case refused != nil:
 			answers.Respond(r.SizeVT(), &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: refused}})

@@ -26,7 +26,7 @@ type refusal struct{ error }
 func refuse(text string) error { return refusal{errors.New(text)} }
 
 // ListLibraries is FUNCTION LIST.
-func ListLibraries(_ *Session, c *Catalog, w *wire.Writer, args [][]byte) {
+func ListLibraries(s *Session, c *Catalog, w *wire.Writer, args [][]byte) {
 	listed, withCode, filtered := c.libraries, false, false
 	for i := 2; i < len(args); i++ {
 		switch option := wire.Lower(args[i]); {
@@ -42,6 +42,9 @@ func ListLibraries(_ *Session, c *Catalog, w *wire.Writer, args [][]byte) {
 			i++
 			listed, filtered = c.matching(args[i]), true
 		}
+	}
+	if withCode && !s.permitCode(w, "function|list") {
+		return
 	}
 	w.Array(len(listed))
 	for _, l := range listed {
@@ -91,7 +94,20 @@ func (l *library) describe(w *wire.Writer, withCode bool) {
 }
 
 // DumpLibraries is FUNCTION DUMP.
-func DumpLibraries(_ *Session, c *Catalog, w *wire.Writer, _ [][]byte) { w.Bulk(c.encode()) }
+func DumpLibraries(s *Session, c *Catalog, w *wire.Writer, _ [][]byte) {
+	if s.permitCode(w, "function|dump") {
+		w.Bulk(c.encode())
+	}
+}
+
+// permitCode writes the refusal if the user may not see the source of libraries.
+func (s *Session) permitCode(w *wire.Writer, action string) bool {
+	d := s.caller.AuthorizeLibraryCode(action)
+	if d != nil {
+		w.Refuse(commands.Denial(d))
+	}
+	return d == nil
+}
 
 // LibraryStats is FUNCTION STATS. It shows only the user's own calls, because their arguments may be secret.
 func LibraryStats(s *Session, c *Catalog, w *wire.Writer, _ [][]byte) {

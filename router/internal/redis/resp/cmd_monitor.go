@@ -38,10 +38,12 @@ type monitorLine struct {
 	text  string
 	bytes int
 	// These fields decide which monitors may see the line. A monitor needs the right to read the keys, or the whole
-	// database if there are no keys. For PUBLISH it needs the right to the channel instead.
-	keys     [][]byte
-	database keyspace.Keyspace
-	channel  []byte
+	// database if there are no keys. For PUBLISH it needs the right to the channel instead, and for
+	// the other commands that name channels the right to all of them.
+	keys          [][]byte
+	database      keyspace.Keyspace
+	channel       []byte
+	namesChannels bool
 }
 
 // Bytes returns the memory that the line takes. It implements eval.MonitorLine.
@@ -125,6 +127,8 @@ func newMonitorLine(n namespace, db *commands.Database, client string, in invoca
 	switch {
 	case cmd.Group == "pubsub" && cmd.preview != nil:
 		line.channel = slices.Clone(n.fullChannel(args[1][:min(len(args[1]), commands.MaxKeyBytes)]))
+	case cmd.Group == "pubsub":
+		line.namesChannels = true
 	case cmd.Plan != nil && len(args) <= maxMonitoredArgs && !slices.ContainsFunc(cmd.keysOf(args), db.Invalid):
 		for _, key := range db.Keys(cmd.keysOf(args)) {
 			line.keys = append(line.keys, slices.Clone(key))
@@ -224,6 +228,8 @@ func (l *monitorLine) visibleTo(c *conn) bool {
 	switch {
 	case l.channel != nil:
 		return c.caller.MayReceive(l.channel)
+	case l.namesChannels:
+		return c.caller.MayReceiveAll(c.namespace.Prefix())
 	case len(l.keys) > 0:
 		return !slices.ContainsFunc(l.keys, func(key []byte) bool { return !c.caller.MayRead(key) })
 	}

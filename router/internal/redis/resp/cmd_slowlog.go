@@ -26,17 +26,34 @@ type slowEntry struct {
 	id, unixSeconds int64
 	took            time.Duration
 	cmd             *command
-	key             [maxSlowKey]byte
-	keyBytes        int
+	key             slowKey
 	addr            net.Addr
 	name            string
 	namespace       uint64 // the namespace's ID
 }
 
+// slowKey is the start of a full key: its prefix, and up to maxSlowKey bytes of its name.
+type slowKey struct {
+	bytes       [maxKeyPrefix + maxSlowKey]byte
+	nameAt, end int
+	cut         bool
+}
+
+func (k *slowKey) set(full, name []byte) {
+	k.nameAt = len(full) - len(name)
+	k.end = copy(k.bytes[:], full[:min(len(full), k.nameAt+maxSlowKey)])
+	k.cut = k.end < len(full)
+}
+
+// isSeenBy needs the right to all keys that begin like a key that was cut.
+func (k *slowKey) isSeenBy(v guard.Viewer) bool {
+	return k.end == 0 || v.SeesKey(k.bytes[:k.end], k.cut)
+}
+
 func (e *slowEntry) words() []string {
 	words := []string{strings.ToUpper(e.cmd.Name)}
-	if e.keyBytes > 0 {
-		words = append(words, string(e.key[:e.keyBytes]))
+	if k := &e.key; k.end > k.nameAt {
+		words = append(words, string(k.bytes[k.nameAt:k.end]))
 	}
 	return words
 }
@@ -72,7 +89,7 @@ func slowLogCommand() command {
 
 func (c *conn) recordSlow(cmd *command, key []byte, took time.Duration) {
 	e := slowEntry{unixSeconds: time.Now().Unix(), took: took, cmd: cmd, addr: c.net.RemoteAddr(), name: c.getInfo().name, namespace: c.namespace.ID}
-	e.keyBytes = copy(e.key[:], c.namespace.nameOf(key))
+	e.key.set(key, c.namespace.nameOf(key))
 	c.meter.recordSlow(took)
 	l := &c.server.slow
 	l.mu.Lock()
@@ -93,9 +110,13 @@ func (l *slowLog) list() []slowEntry {
 	return entries
 }
 
-// slowEntries returns the entries that the connection may see.
+// slowEntries returns the entries of the connection's namespace whose key it may read.
 func (c *conn) slowEntries() []slowEntry {
-	return slices.DeleteFunc(c.server.slow.list(), func(e slowEntry) bool { return !c.sees(e.namespace) })
+	viewer, refused := c.caller.View("slowlog")
+	if refused != nil {
+		return nil
+	}
+	return slices.DeleteFunc(c.server.slow.list(), func(e slowEntry) bool { return !c.sees(e.namespace) || !e.key.isSeenBy(viewer) })
 }
 
 func runSlowLogGet(c *conn, w *wire.Writer, args [][]byte) {

@@ -75,6 +75,9 @@ func (c *conn) limitCommands() {
 	case errors.Is(err, access.ErrNoCredentials):
 		c.reader.Limit = budget.FreeBytes
 		c.reader.OverLimit = errNoAuth
+	case errors.Is(err, guard.ErrStranger):
+		c.reader.Limit = budget.FreeBytes
+		c.reader.OverLimit = fmt.Errorf("NOPERM %w", err)
 	}
 }
 

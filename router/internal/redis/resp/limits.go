@@ -3,6 +3,7 @@ package resp
 import (
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -176,6 +177,8 @@ const (
 	slowAfter      = 10 * time.Millisecond
 	maxSlowEntries = 128
 	maxSlowKey     = 128
+	// maxKeyPrefix has room for the prefix of any namespace and database.
+	maxKeyPrefix = keyspace.MaxNameBytes + 16
 )
 
 // Limits for INFO and MONITOR.

@@ -44,7 +44,6 @@ type opening struct {
 // watchKeys has no Ranges, because a watch repeats the check of its rights while it runs.
 var watchKeys = calls.Row[*opening]{
 	Action: "watch", Prepare: resolve, WhileStopping: true, Cost: calls.CostOfMessage[*opening],
-	Selects: func(o *opening) any { return o.WatchRequest },
 }
 
 func resolve(c calls.Call, o *opening) *kvpb.ErrorDetail {

@@ -43,19 +43,22 @@ type Caller struct {
 
 	selection *selection   // the namespace and database that were passed to Select; may be nil
 	fullKeyAt atomic.Int64 // the Unix time at which noteFullKeys last recorded the caller
+	// fullKeys is set by SelectFullKeys.
+	fullKeys bool
 	// derivesKeys says that the client has presented plainkeys.DerivedAgent.
 	derivesKeys bool
 	// restores says that the client has presented an agent that may write libraries.
 	restores bool
 	// These are set by MarkAdmitted and GrantRecords.
 	admitted, hasRecords atomic.Bool
-	// own is set by SelectOwn at the first request with plain keys.
-	own atomic.Pointer[ownSelection]
+	// own is set by SelectOwn at the first request.
+	own atomic.Pointer[Caller]
 
 	mu          sync.Mutex // held while the caller's cached permissions (view) are recomputed
 	credentials *access.Credentials
 	unchecked   bool // the credentials are from LoginLater, and have not been checked yet
 	certificate *x509.Certificate
+	verified    bool // the client has a certificate of the cluster's CA, which may be that of a node
 }
 
 // view caches a caller's permissions, namespace and quotas. It is immutable, and is replaced when the cluster's
@@ -109,7 +112,9 @@ func (c *Caller) CheckAdmitted() *kvpb.ErrorDetail {
 func (c *Caller) Present(connection *tls.ConnectionState, header string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if peer := tlsconfig.PeerOf(connection); peer.Verified && !peer.Node {
+	peer := tlsconfig.PeerOf(connection)
+	c.verified = peer.Verified
+	if peer.Verified && !peer.Node {
 		c.certificate = connection.PeerCertificates[0]
 	}
 	if header != "" {
@@ -215,6 +220,9 @@ func (c *Caller) resolve() *view {
 		case s.policy == nil:
 			return &view{state: s, err: errNoPolicy}
 		case !s.policy.Enabled():
+			if refused := c.refuseStranger(s); refused != nil {
+				return refused
+			}
 			return c.withDefault(c.openView(s))
 		}
 		v := c.guard.identify(s, c.credentials, c.certificate)
@@ -275,6 +283,8 @@ func (c *Caller) refuseCaller(v *view, action, target string) *kvpb.ErrorDetail 
 	switch {
 	case errors.Is(v.err, errNoPolicy), v.state != nil && v.state.suspension != nil:
 		return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "%v", v.err)
+	case errors.Is(v.err, ErrStranger):
+		return c.refuse(v, causeCredentials, action, target, kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%v", v.err))
 	case errors.Is(v.err, ErrNoNamespace):
 		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%v", v.err)
 	case kvpb.DetailOf(v.err) != nil: // the selected namespace or database was refused

@@ -29,6 +29,7 @@ type Guard struct {
 	audit         *access.Audit
 	now           func() time.Time
 	born          time.Time
+	protected     bool // set by RefuseStrangers
 	refusals      *prometheus.CounterVec
 	failedCounts  prometheus.Counter
 	evictions     prometheus.Counter

@@ -90,6 +90,13 @@ func spanOfNamespace(n keyspace.Namespace) Span {
 	return Span{n.Prefix(), kvpb.PrefixEnd(n.Prefix())}
 }
 
+// AuthorizeLibraryCode refuses a caller that may not see the source of its namespace's libraries. The source belongs to
+// no key, and may name or hold anything, so it needs the right to read all keys.
+func (c *Caller) AuthorizeLibraryCode(action string) *kvpb.ErrorDetail {
+	k := c.begin(action)
+	return k.span(access.Read, spanOfNamespace(access.NamespaceOf(k.namespace)))
+}
+
 // sparesLibraries reports whether the deletion of a range must leave the libraries of a namespace. Nil stands for the root.
 func (k check) sparesLibraries(n *pdpb.Namespace) bool {
 	mayRestore := func(u *access.User) bool {

@@ -111,7 +111,7 @@ func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 	client := c.guard.NewCaller(c.protocol, c.remote)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	client.credentials = c.credentials
+	client.credentials, client.verified = c.credentials, c.verified
 	switch {
 	case certificateUser == "":
 	case routerIsNode:

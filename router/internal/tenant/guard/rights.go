@@ -95,6 +95,11 @@ func (c *Caller) MayReceive(channel []byte) bool {
 	return c.current().allows(func(u *access.User) bool { return u.Channel(access.Read, channel) })
 }
 
+// MayReceiveAll is [Caller.MayReceive] for all channels with a prefix.
+func (c *Caller) MayReceiveAll(prefix []byte) bool {
+	return c.current().allows(func(u *access.User) bool { return u.ChannelPrefix(access.Read, prefix) })
+}
+
 // Readable returns the key ranges that the caller may read, in key order. It returns an error if the caller may not
 // read any key.
 func (c *Caller) Readable(action string) ([]Span, *kvpb.ErrorDetail) {

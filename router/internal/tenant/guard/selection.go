@@ -3,6 +3,7 @@ package guard
 import (
 	"context"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
@@ -41,58 +42,53 @@ func (c *Caller) Select(namespace, database, confirmed []string) {
 	c.view.Store(nil)
 }
 
-// ownSelection is a client with database 0 of the namespace of its credentials selected.
-type ownSelection struct {
-	caller *Caller
-	// classifier recognizes the requests to which the selection does not apply.
-	classifier plainkeys.Classifier
+// SelectFullKeys takes the values of plainkeys.KeysHeader. Call it after any Select, and before the client's first request.
+func (c *Caller) SelectFullKeys(values []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.fullKeys = true
+	if err := plainkeys.CheckFullKeys(values, c.selection != nil); err != nil {
+		c.selection = &selection{invalid: err}
+		c.view.Store(nil)
+	}
 }
 
-// SelectOwn returns the context for one gRPC or HTTP request, given a message that has all its keys. If the credentials
-// belong to a namespace, the client has selected nothing, and no key has that namespace's prefix, the context's caller
-// has selected database 0 of the namespace. Without a selection the rights would refuse each of these keys.
-//
-// The choice is made for each request, because a client with full keys may send a stray plain one on the same stream.
-func SelectOwn(ctx context.Context, message any) context.Context {
-	if own := From(ctx).ownFor(message); own != nil {
+// SelectOwn returns the context for one gRPC or HTTP request. If the credentials belong to a namespace, and the client has
+// neither selected anything nor asked for full keys, the context's caller has selected database 0 of that namespace. The
+// keys of the request play no part, because an application may take them from its users.
+func SelectOwn(ctx context.Context) context.Context {
+	if own := From(ctx).inOwnNamespace(); own != nil {
 		return With(ctx, own)
 	}
 	return ctx
 }
 
-func (c *Caller) ownFor(message any) *Caller {
-	if c.selection != nil || !c.maySelect() {
+func (c *Caller) inOwnNamespace() *Caller {
+	if c.selection != nil || !c.maySelect() || c.wantsFullKeys() {
 		return nil
 	}
 	// A stream keeps the selection once it has used it. So it is refused if its user leaves the namespace, and does not
 	// continue in the root.
 	if own := c.own.Load(); own != nil {
-		if own.classifier.HasFullKey(message) {
-			return nil
-		}
-		return own.caller
+		return own
 	}
 	v := c.current()
-	if v.user == nil || v.namespace == nil || v.err != nil || c.classifier(v).HasFullKey(message) {
+	if v.user == nil || v.namespace == nil || v.err != nil {
 		return nil
 	}
-	c.own.CompareAndSwap(nil, &ownSelection{c.withOwnSelected(v), c.classifier(v)})
-	return c.own.Load().caller
+	c.own.CompareAndSwap(nil, c.withOwnSelected(v))
+	return c.own.Load()
 }
 
-// classifier needs a view with a namespace. A tool that derives its keys means each prefix that it sends, so an import
-// into another namespace is refused, and does not end as oddly named keys in this one.
-func (c *Caller) classifier(v *view) plainkeys.Classifier {
-	if c.derivesKeys {
-		return plainkeys.Classifier{}
-	}
-	return plainkeys.Classifier{Namespace: v.namespace.Name}
-}
+func (c *Caller) wantsFullKeys() bool { return c.fullKeys || c.derivesKeys }
 
 func (c *Caller) withOwnSelected(v *view) *Caller {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	own := &Caller{guard: c.guard, protocol: c.protocol, remote: c.remote, credentials: c.credentials, certificate: c.certificate, selection: &selection{}}
+	own := &Caller{
+		guard: c.guard, protocol: c.protocol, remote: c.remote, credentials: c.credentials, certificate: c.certificate, verified: c.verified,
+		selection: &selection{},
+	}
 	own.view.Store(own.selection.apply(v))
 	return own
 }
@@ -172,16 +168,10 @@ func (s *selection) keysIn(namespace *pdpb.Namespace, policy *access.Policy) *pl
 	return plainkeys.New(access.NamespaceOf(namespace).Database(s.Database), policy.HasKeyspaces())
 }
 
-// forgotSelection helps to word a permission error. It guesses whether a gRPC or HTTP client has mixed plain and full
-// keys in one request (see SelectOwn). The result is true if all of these hold:
-//   - The client's user belongs to a namespace.
-//   - The client has selected no namespace.
-//   - The key is not a full key.
+// forgotSelection helps to word a permission error. It reports whether a client of a namespace has asked for full keys,
+// and sends a key without any prefix.
 func (k check) forgotSelection(key []byte) bool {
-	if k.namespace == nil || k.keys != nil || k.caller.classifier(k.view).IsFull(key) {
-		return false
-	}
-	return k.caller.maySelect()
+	return k.namespace != nil && k.keys == nil && k.caller.wantsFullKeys() && !keyspace.Reserved(key)
 }
 
 func (c *Caller) maySelect() bool { return c.protocol.Selects == protocol.ByRequest }
@@ -192,7 +182,7 @@ func (c *Caller) addsPrefix() bool { return c.protocol.Selects == protocol.ByLog
 func (k check) refuseWithoutSelection(target string) *kvpb.ErrorDetail {
 	name := k.namespace.Name
 	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED,
-		"these credentials belong to namespace %s, and the request names %s outside it: begin either all its keys with %s or none, or name the namespace",
+		"these credentials belong to namespace %s, and the client uses full keys, so %s lies outside it: begin its keys with %s, or name the namespace",
 		name, target, access.NamespaceOf(k.namespace).Database(0).Prefix())
 	return k.caller.refuse(k.view, causeRights, k.action, target, d)
 }
