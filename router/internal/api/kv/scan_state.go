@@ -85,6 +85,7 @@ func (s *stateScan) take(snapshot *cut.Snapshot) (*cut.Cut, error) {
 		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_QUOTA_EXCEEDED || time.Until(deadline) < 2*retryStateEvery {
 			return c, err
 		}
+		s.service.release(s.service.config.Scanner.Ended.Trim(0, time.Now())...)
 		select {
 		case <-time.After(retryStateEvery):
 		case <-ctx.Done():
@@ -102,10 +103,11 @@ func (s *stateScan) resume(state []byte) error {
 		return s.explainLoss(kvpb.Error(d))
 	}
 	c.Snapshot.Owner ^= scanAllowance
+	s.service.config.Scanner.Ended.Remove(c)
 	return s.read(c, true)
 }
 
-// read sends the records of a snapshot, and releases that unless the client can continue in it.
+// read sends the records of a snapshot, and then releases that unless the client may continue in it.
 func (s *stateScan) read(c *cut.Cut, clientHasState bool) error {
 	ctx, scanner := s.call.Context, s.service.config.Scanner
 	send := func(m *kvpb.ScanResponse, mayWait func(time.Duration) bool) error {
@@ -120,22 +122,23 @@ func (s *stateScan) read(c *cut.Cut, clientHasState bool) error {
 			return scanner.SendState(ctx, c, r, send)
 		})
 	})
-	if !clientHasState || !s.mayContinue(err) {
-		for _, step := range c.Releases(time.Now().Add(s.service.calls.DefaultTimeout)) {
-			s.service.startStep(step, func(*kvpb.Response) {})
-		}
+	switch d := kvpb.DetailOf(err); {
+	case !clientHasState, d.GetReason() == kvpb.Reason_REASON_CUT_LOST:
+		s.service.release(c)
+	case s.service.calls.CheckServing() != nil, d != nil && ctx.Err() == nil: // The client continues, or the state expires.
+	default:
+		s.service.release(scanner.Ended.Add(c, time.Now())...)
 	}
 	return s.explainLoss(err)
 }
 
-// mayContinue reports whether the client may come back for the rest. One that has canceled its call has left its loop,
-// but a router that stops cancels the calls too.
-func (s *stateScan) mayContinue(err error) bool {
-	if err == nil {
-		return false
+// release does not wait for the stores.
+func (s *Service) release(states ...*cut.Cut) {
+	for _, c := range states {
+		for _, step := range c.Releases(time.Now().Add(s.calls.DefaultTimeout)) {
+			s.startStep(step, func(*kvpb.Response) {})
+		}
 	}
-	d := kvpb.DetailOf(err)
-	return s.service.calls.CheckServing() != nil || (s.call.Context.Err() == nil && d != nil && d.Reason != kvpb.Reason_REASON_CUT_LOST)
 }
 
 func (s *stateScan) explainLoss(err error) error {

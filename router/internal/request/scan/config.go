@@ -34,6 +34,14 @@ const (
 	draftAttempts        = 3
 )
 
+const (
+	// maxEndedScans bounds [EndedScans]. Those of all routers share an owner's allowance with the running scans (B33).
+	maxEndedScans = 16
+	// stateIdle is how long a store keeps an unused snapshot. An ended scan's state that is older has expired, or is in
+	// use again at another router.
+	stateIdle = 35 * time.Second
+)
+
 // firstPageBytes limits the first page that a scan reads from a shard. The limit doubles with each further page. A
 // scan with little buffer memory uses lower limits, but never less than minPageBytes.
 const (

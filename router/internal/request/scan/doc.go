@@ -8,6 +8,7 @@
 //	who may scan; what a message holds           scan.go
 //	the order of records; when pages are read    merge.go; cursor.go
 //	a small scan of one state                    draft.go
+//	how long the state of a large one stays      ended.go
 //	a scan of a backup's cut; of a snapshot      cut.go; snapshot.go
 //	a page of all shards, for a wide job         page.go
 //	range deletions                              deleterange.go

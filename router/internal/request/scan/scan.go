@@ -16,6 +16,7 @@ import (
 
 // Scanner runs the scans and range deletions of one router. It is safe for concurrent use.
 type Scanner struct {
+	Ended          EndedScans
 	gatheredCounts gatheredCounts
 
 	calls       *calls.Runner
