@@ -44,8 +44,8 @@ func TestEndToEndTheDataAroundADamagedBlockIsSaved(t *testing.T) {
 	c.healthNames("it runs with --no-compactions")
 	c.awaitReadable("k00000")
 
-	before := miructl(t, "", c.router.addr, "kv", "scan", "--format=jsonl")
-	behind := miructl(t, "", c.router.addr, "kv", "scan", "--format=jsonl", "--reverse")
+	before := miructl(t, "", c.router.addr, "kv", "scan", "--loose", "--format=jsonl")
+	behind := miructl(t, "", c.router.addr, "kv", "scan", "--loose", "--format=jsonl", "--reverse")
 	expectText(t, before.err, table)
 	expectText(t, behind.err, table)
 	saved := strings.Count(before.out+behind.out, `"value":"v"`)

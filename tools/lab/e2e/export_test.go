@@ -14,12 +14,12 @@ func TestEndToEndMiructlCarriesExpiriesAndDeletesRanges(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	c.expect("kv get a/2 -o json", 0, `"expires": "2`)
-	c.expect("kv scan", 0, "the expiry of 2 records is left out")
+	c.expect("kv scan", 0, "a/2\tnew\texpires=2")
 	want := c.ctl("kv", "scan", "--format", "jsonl")
 	if strings.Count(want, "expires") != 2 || !strings.Contains(want, `two\r\nlines`) {
 		t.Fatalf("exported %s", want)
 	}
-	for _, format := range []string{"--format csv", "--format csv --separator ;", "--format jsonl", "-o json"} {
+	for _, format := range []string{"--format escaped", "--format csv", "--format csv --separator ;", "--format jsonl", "-o json"} {
 		c.save("export", "kv scan "+format)
 		c.run("kv put a/2 new")
 		c.expect("kv verify @export", 6, "a/2 expires never, the file says 2")

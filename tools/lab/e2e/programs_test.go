@@ -135,7 +135,7 @@ func (p programs) ctl(t *testing.T, line string) string {
 // expectKeys compares the records of a prefix, given as keys and values without that prefix.
 func (p programs) expectKeys(t *testing.T, prefix, want string) {
 	t.Helper()
-	records := strings.ReplaceAll(p.ctl(t, "kv scan --prefix "+prefix), prefix, "")
+	records := strings.ReplaceAll(withoutExpiries(p.ctl(t, "kv scan --prefix "+prefix)), prefix, "")
 	if got := strings.Join(strings.Fields(records), " "); got != want {
 		t.Errorf("%s holds %q, want %q", prefix, got, want)
 	}

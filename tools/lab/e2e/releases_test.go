@@ -320,7 +320,7 @@ func (u *upgrade) useOldTools() {
 	scan := []string{"kv", "scan", "--prefix", samplePrefix}
 	old := exec.Command(filepath.Join(u.oldBin, "miructl"), append(scan, "--endpoints", u.router.addr, "--timeout", "1m")...)
 	records, err := old.Output() // without its warnings
-	if err != nil || string(records) != u.ctl(scan...) {
+	if err != nil || withoutExpiries(string(records)) != withoutExpiries(u.ctl(scan...)) {
 		u.t.Errorf("the old and the new miructl scan different records: %v", err)
 	}
 	backup := filepath.Join(u.t.TempDir(), "backup")

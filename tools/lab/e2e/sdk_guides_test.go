@@ -221,7 +221,7 @@ func (r guideRun) once(step guideStep) {
 	if step.prefix == "" {
 		return
 	}
-	if got := strings.Join(strings.Fields(r.kv("scan --prefix "+step.prefix)), " "); got != step.keys {
+	if got := strings.Join(strings.Fields(withoutExpiries(r.kv("scan --prefix "+step.prefix))), " "); got != step.keys {
 		r.t.Fatalf("after %q it leaves %q, want %q", step.given, got, step.keys)
 	}
 }

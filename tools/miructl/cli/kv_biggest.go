@@ -25,6 +25,7 @@ const maxBiggest = 1000
 
 func newKVBiggest(e *env) *cobra.Command {
 	var prefix string
+	var loose bool
 	found := bulk.Biggest{Keys: []bulk.SizedKey{}}
 	cmd := &cobra.Command{
 		Use:   "biggest",
@@ -38,7 +39,7 @@ without their values, and needs the permission to read them.`,
 				return exit.Misuse(fmt.Errorf("--limit is %d: give 1 to %d", found.Max, maxBiggest))
 			}
 			err := e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
-				return e.findBiggest(cmd, kv.Scan(ctx, client.Range{Prefix: []byte(prefix), KeysOnly: true, WithSizes: true}), &found)
+				return e.findBiggest(cmd, kv.Scan(ctx, client.Range{Prefix: []byte(prefix), KeysOnly: true, WithSizes: true, Loose: loose}), &found)
 			})
 			if err != nil {
 				return err
@@ -51,6 +52,7 @@ without their values, and needs the permission to read them.`,
 	}
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only keys with this prefix")
 	cmd.Flags().IntVar(&found.Max, "limit", 20, "how many keys to list")
+	addLooseFlag(cmd, &loose)
 	return cmd
 }
 

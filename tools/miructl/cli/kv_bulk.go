@@ -26,7 +26,7 @@ func newKVLoad(e *env) *cobra.Command {
 		Long: `Write every record of a file, one "key<TAB>value" per line, with the escapes \t,
 \n, \\ and \xNN. FILE - is standard input. If a key is repeated, the last line wins.
 Writes with an unknown outcome are retried, so no other client should write these
-keys during the load.
+keys during the load. A line may end in "<TAB>expires=TIME", as kv scan prints it.
 
 CSV has the columns key, value and perhaps expires (2030-01-31T12:00:00Z) or ttl
 (90s). JSON lines have fields of these names, or key_base64 and value_base64.

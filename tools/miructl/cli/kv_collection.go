@@ -78,8 +78,8 @@ func (e *env) printCollection(ctx context.Context, cmd *cobra.Command, kv *clien
 	return nil
 }
 
-// leftOut counts the collections that `kv scan` has left out of its output. That output uses the file formats that
-// `kv load` reads, and those formats can hold only strings.
+// leftOut counts the collections or long strings that `kv scan` has left out of its output. That output uses the file formats that
+// `kv load` reads, and those formats can hold only strings of up to 4 MiB.
 type leftOut struct {
 	count    int
 	examples []string
@@ -93,13 +93,21 @@ func (l *leftOut) add(r client.Record) {
 	}
 }
 
-// err returns an error if `kv scan` has skipped any collections. The user could otherwise mistake its output for a
-// complete export.
-func (l *leftOut) err() error {
+func (l *leftOut) errOfLongStrings() error {
 	if l.count == 0 {
 		return nil
 	}
-	return fmt.Errorf("the output has all strings, but lacks %s, such as %s\n"+
+	return fmt.Errorf("the output lacks %s of over 4 MiB, such as %s\nkv get prints such a string, and backup create saves everything.",
+		plural.Of(l.count, "string"), strings.Join(l.examples, ", "))
+}
+
+// errOfCollections returns an error if `kv scan` has skipped any. The user could otherwise mistake its output for a
+// complete export.
+func (l *leftOut) errOfCollections() error {
+	if l.count == 0 {
+		return nil
+	}
+	return fmt.Errorf("the output lacks %s, such as %s\n"+
 		"--strings-only accepts that. -o json lists every key with its type, kv get prints elements, and backup create saves everything.",
 		plural.Of(l.count, "collection"), strings.Join(l.examples, ", "))
 }

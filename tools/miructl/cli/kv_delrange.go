@@ -20,7 +20,7 @@ import (
 type rangeDeletion struct {
 	prefix, start, end string
 	all, dryRun, yes   bool
-	fullKeys           bool
+	fullKeys, loose    bool
 
 	keys atomic.Int64 // the number of keys removed so far, or counted in a dry run
 }
@@ -70,6 +70,7 @@ the right admin on them. It is not atomic: if it ends early, run it again.`,
 	flags.StringVar(&d.end, "end", "", "the first `key` after --start to keep (default none)")
 	flags.BoolVar(&d.all, "all", false, "all keys of the cluster, or of the database if --namespace or --database is given")
 	flags.BoolVar(&d.dryRun, "dry-run", false, "only count the keys")
+	flags.BoolVar(&d.loose, "loose", false, "with --dry-run: outlive failures and take any time, but do not count the keys of one moment")
 	flags.BoolVar(&d.yes, "yes", false, "do not ask for confirmation")
 	cmd.MarkFlagsMutuallyExclusive("all", "prefix", "start")
 	cmd.MarkFlagsMutuallyExclusive("all", "prefix", "end")
@@ -128,7 +129,7 @@ func (d *rangeDeletion) remove(ctx context.Context, kv *client.Client) (err erro
 }
 
 func (d *rangeDeletion) count(ctx context.Context, kv *client.Client) error {
-	for record, err := range kv.Scan(ctx, client.Range{Prefix: []byte(d.prefix), Start: []byte(d.start), End: []byte(d.end), KeysOnly: true}) {
+	for record, err := range kv.Scan(ctx, client.Range{Prefix: []byte(d.prefix), Start: []byte(d.start), End: []byte(d.end), KeysOnly: true, Loose: d.loose}) {
 		if err != nil {
 			return err
 		}

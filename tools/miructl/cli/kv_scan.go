@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -18,7 +17,7 @@ import (
 
 func newKVScan(e *env) *cobra.Command {
 	var prefix string
-	var stringsOnly, consistent bool
+	var stringsOnly bool
 	r := client.Range{WithTypes: true}
 	text := kvtext.Options{FromLine: 1}
 	cmd := &cobra.Command{
@@ -27,18 +26,17 @@ func newKVScan(e *env) *cobra.Command {
 		Short:   "Print records in the order of their keys",
 		Long: `Print records in the order of their keys, one "key<TAB>value" per line, in the
 form that kv load reads: tab, newline and backslash are \t, \n and \\, other
-bytes that a terminal cannot show are \xNN. With -o json, one object per line.
+bytes that a terminal cannot show are \xNN. A record that expires has a third
+column, expires=TIME. With -o json, one object per line.
 
---format csv and --format jsonl also carry expiries. CSV stops at a record that
-is not text; jsonl holds any bytes.
+--format csv stops at a record that is not text; --format jsonl holds any bytes.
 
-These formats hold only strings. If there are collections, the scan prints the
-strings and then fails, unless --strings-only is given. --keys-only and -o json
-list the keys of every type.
+These formats hold only strings of up to 4 MiB. If there are longer ones or
+collections, the scan prints the rest and then fails. --strings-only accepts
+missing collections. --keys-only and -o json list the keys of every type.
 
-A scan shows the writes that happen while it runs, and so perhaps only a part
-of a transaction. --consistent reads a snapshot instead, which lasts an hour,
-or until the output has not been read for 30 seconds.`,
+The records are those of one moment. A large scan fails if a store fails, or
+after an hour. --loose outlives both, but can show a part of a transaction.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if e.output == outputYAML {
@@ -52,15 +50,7 @@ or until the output has not been read for 30 seconds.`,
 			}
 			r.Prefix = []byte(prefix)
 			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
-				if !consistent {
-					return e.scan(cmd, kv.Scan(ctx, r), text, r.KeysOnly, stringsOnly)
-				}
-				snapshot, err := kv.Snapshot(ctx, r)
-				if err != nil {
-					return err
-				}
-				defer func() { _ = snapshot.Close() }() // after a failure it ends by itself
-				return e.scan(cmd, snapshot.Scan(ctx, r), text, r.KeysOnly, stringsOnly)
+				return e.scan(cmd, kv.Scan(ctx, r), text, r.KeysOnly, stringsOnly)
 			})
 		},
 	}
@@ -69,11 +59,17 @@ or until the output has not been read for 30 seconds.`,
 	flags.Uint64Var(&r.Limit, "limit", 0, "maximum number of records (default all)")
 	flags.BoolVar(&r.Reverse, "reverse", false, "from the last key to the first")
 	flags.BoolVar(&r.KeysOnly, "keys-only", false, "leave the values out")
-	flags.BoolVar(&consistent, "consistent", false, "print the records as they were at one moment")
+	flags.Bool("consistent", false, "print the records as they were at one moment, as without --loose")
+	addLooseFlag(cmd, &r.Loose)
+	cmd.MarkFlagsMutuallyExclusive("consistent", "loose")
 	flags.BoolVar(&stringsOnly, "strings-only", false, "leave collections out; they still count towards --limit")
 	flags.StringVar((*string)(&text.Format), "format", string(kvtext.Escaped), "escaped, csv or jsonl")
 	addCSVFlags(cmd, &text, "a comma", "yes")
 	return cmd
+}
+
+func addLooseFlag(cmd *cobra.Command, loose *bool) {
+	cmd.Flags().BoolVar(loose, "loose", false, "outlive failures and take any time, but do not show the keys of one moment")
 }
 
 // scan prints the records of `kv scan` as they arrive. After an error, the output is incomplete, but the records in
@@ -97,14 +93,17 @@ func (e *env) scan(cmd *cobra.Command, records iter.Seq2[client.Record, error], 
 	}
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
-	expiring := 0
-	var collections leftOut
+	var collections, longStrings leftOut
 	for record, err := range records {
 		if err != nil {
 			return err
 		}
 		switch {
 		case record.Type == client.TypeString:
+		case record.Type == client.TypeBitmap && e.output != outputJSON && !keysOnly:
+			longStrings.add(record)
+			continue
+		case record.Type == client.TypeBitmap: // it is a string, so --strings-only lists it
 		case stringsOnly:
 			continue
 		case e.output != outputJSON && !keysOnly:
@@ -119,12 +118,6 @@ func (e *env) scan(cmd *cobra.Command, records iter.Seq2[client.Record, error], 
 		if err != nil {
 			return fmt.Errorf("the output is incomplete: %w", err)
 		}
-		if !record.Expiry.IsZero() {
-			expiring++
-		}
 	}
-	if expiring > 0 && e.output != outputJSON && text.Format == kvtext.Escaped && !keysOnly {
-		warnf(cmd, "the expiry of %s is left out: --format jsonl and --format csv keep it", plural.Of(expiring, "record"))
-	}
-	return collections.err()
+	return errors.Join(longStrings.errOfLongStrings(), collections.errOfCollections())
 }

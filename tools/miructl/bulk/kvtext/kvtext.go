@@ -6,7 +6,9 @@
 // line is written with as few escapes as let it be read on a terminal: control
 // characters and bytes that are not UTF-8 are escaped.
 //
-// Reader and Writer also know CSV and JSON lines, which hold expiries. Reader
+// A record that expires has a third column, such as `expires=2030-01-31T12:00:00Z`.
+//
+// Reader and Writer also know CSV and JSON lines. Reader
 // accepts files as editors and spreadsheets save them; see Format.
 //
 //	to change                                 edit
@@ -117,16 +119,34 @@ func hexValue(digit byte) (byte, bool) {
 	return 0, false
 }
 
-// AppendRecord appends a record as one line: the escaped key, a tab, the escaped value and a newline.
+// AppendRecord appends a record as one line: the escaped key, a tab, the escaped value, any expiry and a newline.
 func AppendRecord(dst []byte, r Record) []byte {
 	dst = AppendEscaped(dst, r.Key)
 	dst = append(dst, '\t')
 	dst = AppendEscaped(dst, r.Value)
+	if !r.Expiry.At.IsZero() {
+		dst = append(append(dst, expiryColumn...), FormatTime(r.Expiry.At)...)
+	}
 	return append(dst, '\n')
+}
+
+// expiryColumn has a name, so that a stray tab in a value is still an error.
+const expiryColumn = "\t" + fieldExpires + "="
+
+// cutExpiry removes the third column from a line, if that holds an expiry.
+func cutExpiry(line []byte) (rest, expiry []byte, found bool) {
+	if bytes.Count(line, []byte{'\t'}) == 2 {
+		last := bytes.LastIndexByte(line, '\t')
+		if expiry, found = bytes.CutPrefix(line[last:], []byte(expiryColumn)); found {
+			return line[:last], expiry, true
+		}
+	}
+	return line, nil, false
 }
 
 // ParseRecord parses a line as AppendRecord writes it. The caller must have removed the newline.
 func ParseRecord(line []byte) (Record, error) {
+	line, expiry, expires := cutExpiry(line)
 	key, value, found := bytes.Cut(line, []byte{'\t'})
 	switch {
 	case !found:
@@ -143,6 +163,11 @@ func ParseRecord(line []byte) (Record, error) {
 	}
 	if r.Value, err = Unescape(value); err != nil {
 		return Record{}, fmt.Errorf("value: %w", err)
+	}
+	if expires {
+		if err := r.Expiry.parse(fieldExpires, string(expiry)); err != nil {
+			return Record{}, err
+		}
 	}
 	return r, nil
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -70,6 +71,18 @@ func TestAnyRecordRoundTrips(t *testing.T) {
 			t.Fatalf("read %d of %d bytes", r.Bytes(), len(file))
 		}
 	})
+}
+
+func TestALineKeepsItsExpiry(t *testing.T) {
+	for _, at := range []time.Time{{}, time.UnixMilli(1_900_000_000_123), time.UnixMilli(1 << 62)} {
+		for _, key := range []string{"k", `{"key":1}`, "key"} {
+			line := kvtext.AppendRecord(nil, kvtext.Record{Key: []byte(key), Value: []byte("expires=value"), Expiry: kvtext.Expiry{At: at}})
+			got, err := kvtext.NewReader(bytes.NewReader(line), kvtext.Options{}).Next()
+			if err != nil || string(got.Key) != key || string(got.Value) != "expires=value" || !got.Expiry.At.Equal(at) {
+				t.Errorf("%q came back as %q, %q, %v: %v", line, got.Key, got.Value, got.Expiry, err)
+			}
+		}
+	}
 }
 
 func TestErrorsNameLineAndRemedy(t *testing.T) {

@@ -143,10 +143,11 @@ func (r *Reader) detect(line []byte) Format {
 	// Copy the Reader, so that the call of scanHeading below does not change r. Otherwise r would count the CSV
 	// header as seen, and would not recognize the header when it parses this line later.
 	trial := *r
+	record, _, _ := cutExpiry(line)
 	switch {
 	case r.csv.named && r.csv.separator != "\t":
 		return CSV
-	case bytes.Count(line, []byte{'\t'}) == 1:
+	case bytes.Count(record, []byte{'\t'}) == 1:
 		return Auto
 	case extension == ".jsonl", jsonStart.Match(line):
 		return JSONL

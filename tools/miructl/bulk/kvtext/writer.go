@@ -35,7 +35,7 @@ func NewWriter(out io.Writer, o Options, keysOnly bool) (*Writer, error) {
 	return w, err
 }
 
-// Write prints one record. The format Escaped omits the record's expiry.
+// Write prints one record.
 func (w *Writer) Write(r Record) error {
 	switch {
 	case w.options.Format == JSONL:
