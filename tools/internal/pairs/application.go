@@ -158,7 +158,7 @@ func (a *application) scan() (map[string]bool, error) {
 	ctx, cancel := context.WithTimeout(a.ctx, routerTimeout)
 	defer cancel()
 	served := map[string]bool{}
-	pages, err := a.kv.Scan(ctx, &kvpb.ScanRequest{Prefix: []byte(applicationPrefix), KeysOnly: true})
+	pages, err := a.kv.Scan(ctx, &kvpb.ScanRequest{Prefix: []byte(applicationPrefix), KeysOnly: true, Loose: true})
 	for err == nil {
 		var page *kvpb.ScanResponse
 		page, err = pages.Recv()

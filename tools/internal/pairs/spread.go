@@ -173,7 +173,7 @@ func (t *trial) isSpread() error {
 		return err
 	}
 	// The gate would refuse a scan of the old prefix alone.
-	for record, err := range kv.Scan(t.ctx, client.Range{Start: keyspace.Namespace{Name: tenantName}.Prefix(), KeysOnly: true}) {
+	for record, err := range kv.Scan(t.ctx, client.Range{Start: keyspace.Namespace{Name: tenantName}.Prefix(), KeysOnly: true, Loose: true}) {
 		return errors.Join(err, fmt.Errorf("the old key %s is left", record.Key))
 	}
 	return nil

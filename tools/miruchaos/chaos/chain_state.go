@@ -20,7 +20,7 @@ type state map[string]string
 func (c *cluster) state(ctx context.Context) (state, error) {
 	s, items := state{}, protocols.OpenItems(c.router.entry)
 	defer items.Close()
-	for record, err := range c.kv.Scan(ctx, client.Range{WithTypes: true}) {
+	for record, err := range c.kv.Scan(ctx, client.Range{WithTypes: true, Loose: true}) {
 		// Skip keys in namespaces. They belong to the separate test of the namespaces' usage counters.
 		if err == nil && keyspace.InNamespace(record.Key) {
 			continue

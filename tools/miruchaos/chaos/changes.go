@@ -137,7 +137,7 @@ func (d *durabilityChange) forgetLostKeys(ctx context.Context) (lost int, err er
 	found := map[string]bool{}
 	err = d.expect(ctx, "the keys cannot be read", func(ctx context.Context) error {
 		clear(found)
-		for record, err := range d.kv.Scan(ctx, client.Range{Prefix: []byte(auditPrefix)}) {
+		for record, err := range d.kv.Scan(ctx, client.Range{Prefix: []byte(auditPrefix), Loose: true}) {
 			if err != nil {
 				return err
 			}

@@ -144,7 +144,7 @@ func (c *cluster) checkCounters(ctx context.Context, r *rand.Rand) error {
 // writes. If it finds any other collection, it sets Unsized in the result, to show that the byte count is incomplete.
 func (c *cluster) scanNamespace(ctx context.Context, n keyspace.Namespace) (*verdict.NamespaceScan, error) {
 	scan := &verdict.NamespaceScan{Namespace: n}
-	for record, err := range c.kv.Scan(ctx, client.Range{Prefix: n.Prefix(), WithTypes: true}) {
+	for record, err := range c.kv.Scan(ctx, client.Range{Prefix: n.Prefix(), WithTypes: true, Loose: true}) {
 		bytes := len(record.Value)
 		switch {
 		case err != nil || record.Type == client.TypeString:

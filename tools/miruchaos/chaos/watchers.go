@@ -86,7 +86,7 @@ func each(watchers []*watcher, check func(*verdict.Mirror) error) error {
 func (o *observers) checkWatchers(ctx context.Context) error {
 	err := o.expect(ctx, "a watch is wrong", func(ctx context.Context) error {
 		var end []client.Record
-		for record, err := range o.cluster.kv.Scan(ctx, client.Range{Prefix: []byte(o.prefix)}) {
+		for record, err := range o.cluster.kv.Scan(ctx, client.Range{Prefix: []byte(o.prefix), Loose: true}) {
 			if err != nil {
 				return err
 			}

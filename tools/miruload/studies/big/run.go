@@ -232,7 +232,7 @@ func (r *run) scan(ctx context.Context) error {
 	}
 	defer c.Close()
 	begin := time.Now()
-	for _, err := range c.Scan(ctx, client.Range{}) {
+	for _, err := range c.Scan(ctx, client.Range{Loose: true}) {
 		if err != nil {
 			return err
 		}

@@ -108,7 +108,7 @@ func (r *run) load(ctx context.Context) error {
 		return err
 	}
 	defer kv.Close()
-	for _, err := range kv.Scan(ctx, client.Range{KeysOnly: true}) {
+	for _, err := range kv.Scan(ctx, client.Range{KeysOnly: true, Loose: true}) {
 		if err != nil {
 			return err
 		}
@@ -286,7 +286,7 @@ func byGRPC(ctx context.Context, addr string, see func([]byte) error) error {
 		return err
 	}
 	defer kv.Close()
-	for record, err := range kv.Scan(ctx, client.Range{}) {
+	for record, err := range kv.Scan(ctx, client.Range{Loose: true}) {
 		if err == nil {
 			err = see(record.Key)
 		}
