@@ -3,7 +3,7 @@
 import type { Client } from "miruvor";
 import { withClient } from "./connect.js";
 
-/** A snapshot has each transfer whole or not at all. A plain scan could see only one of its two writes. */
+/** A snapshot has each transfer whole or not at all. */
 async function audit(kv: Client): Promise<bigint> {
   await using accounts = await kv.snapshot({ prefix: "bank/account/" });
   let total = 0n;

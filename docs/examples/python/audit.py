@@ -7,7 +7,7 @@ import miruvor
 
 
 def audit(kv: miruvor.Client) -> int:
-    """A snapshot has each transfer whole or not at all. A plain scan could see only one of its two writes."""
+    """A snapshot has each transfer whole or not at all."""
     with kv.snapshot("bank/account/") as accounts:
         return sum(int(record.text) for record in accounts.scan())
 
