@@ -19,9 +19,10 @@ import (
 // bulk, so that the cost of their messages is less than one allocation each.
 const bulk = 250
 
-// openAnswering returns a fixture whose stores find every key and apply every put.
+// openAnswering returns a fixture whose stores find every key and apply every put. They know no Txn, so each Redis
+// command travels alone.
 func openAnswering(t *testing.T) *livetest.Fixture {
-	h := livetest.Open(t, 1, router.Config{})
+	h := livetest.Open(t, 1, router.Config{RedisPipelines: "concurrent"})
 	put := &kvpb.Response_Put{Put: &kvpb.PutResponse{Applied: true}}
 	get := &kvpb.Response_Get{Get: &kvpb.GetResponse{Found: true, Value: []byte("v")}}
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {

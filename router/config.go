@@ -99,7 +99,7 @@ type Config struct {
 	// RedisMultiKey says whether commands such as MSET, MGET and DEL are atomic over all their keys. The default is
 	// "atomic". The cheaper "per-key" handles each key on its own.
 	RedisMultiKey string
-	// RedisPipelines is how pipelined commands on different keys run: "concurrent", the default, or "ordered".
+	// RedisPipelines is how pipelined commands on different keys of the root run: "ordered", the default, or "concurrent".
 	RedisPipelines string
 	// RedisNamespace is the namespace of a Redis client if neither its user nor its token specifies a namespace.
 	// Default: the root namespace.
@@ -251,7 +251,7 @@ func (c Config) withDefaults() Config {
 	c.RedisMaxHeldBytes = cmp.Or(c.RedisMaxHeldBytes, 256<<20)
 	c.RedisMaxCursors = cmp.Or(c.RedisMaxCursors, 65_536)
 	c.RedisMultiKey = cmp.Or(c.RedisMultiKey, resp.MultiKeyAtomic)
-	c.RedisPipelines = cmp.Or(c.RedisPipelines, resp.PipelinesConcurrent)
+	c.RedisPipelines = cmp.Or(c.RedisPipelines, resp.PipelinesOrdered)
 	c.SentinelMasterAddr = cmp.Or(c.SentinelMasterAddr, Off)
 	c.SentinelReplicaAddr = cmp.Or(c.SentinelReplicaAddr, Off)
 	c.EtcdNamespace = cmp.Or(c.EtcdNamespace, etcd.DefaultNamespace)

@@ -31,7 +31,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 		"`mode` of MSET, MGET, DEL, UNLINK, EXISTS and TOUCH with several keys: atomic, or the cheaper per-key")
 	f.StringVar(&c.RedisNamespace, "redis-namespace", "", "`namespace` of the Redis clients whose user and token have none (default: the root)")
 	f.StringVar(&c.RedisPipelines, "redis-pipelines", defaults.RedisPipelines,
-		"`mode` of pipelined commands on different keys: concurrent, or the slower ordered, as in Redis; a namespace of one shard is always ordered")
+		"`mode` of pipelined commands outside namespaces: ordered, as in Redis, or concurrent, where commands on different keys can overtake each other")
 	f.StringVar(&c.RedisKeyspaceEvents, "redis-notify-keyspace-events", "",
 		"send these `classes` of keyspace events, such as KEA, in namespaces that have not set notify-keyspace-events")
 	f.BoolVar(&c.RedisAllowFlush, "redis-allow-flush", false,

@@ -72,7 +72,7 @@ func (c callCase) compareLayouts(t *testing.T, protocol string, row listedDiffer
 	h := serveLayouts(t, 16)
 	var want []string
 	for i, l := range layouts {
-		if i > 0 && c.slow && l.namespace.GetOrderedPipelines() {
+		if i > 0 && c.slow && l.namespace.GetConcurrentPipelines() {
 			continue // only Redis knows that option
 		}
 		client := &layoutClient{t: t, h: h, layout: l, overHTTP: protocol == "HTTP"}

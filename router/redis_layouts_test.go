@@ -38,7 +38,7 @@ var layouts = []layout{
 	{"one shard", &pdpb.Namespace{Id: 1, Name: "one"}, untagged},
 	{"tag", &pdpb.Namespace{Id: 2, Name: "tag", Spread: true}, tagged},
 	{"spread", &pdpb.Namespace{Id: 3, Name: "created", Spread: true}, untagged},
-	{"spread", &pdpb.Namespace{Id: 4, Name: "grown", Spread: true, OrderedPipelines: true}, untagged},
+	{"spread", &pdpb.Namespace{Id: 4, Name: "concurrent", Spread: true, ConcurrentPipelines: true}, untagged},
 	{"root", nil, untagged},
 }
 

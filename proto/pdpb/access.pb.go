@@ -352,8 +352,11 @@ type Namespace struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The keys' own tags decide their shards. Otherwise all keys are in one.
 	Spread bool `protobuf:"varint,2,opt,name=spread,proto3" json:"spread,omitempty"`
-	// Pipelined Redis commands take effect in the order sent, also if the namespace is spread.
+	// Pipelined Redis commands take effect in the order sent, despite concurrent_pipelines. Routers up to
+	// 1.0.0-rc.4 keep that order in a spread namespace only if this is set.
 	OrderedPipelines bool `protobuf:"varint,3,opt,name=ordered_pipelines,json=orderedPipelines,proto3" json:"ordered_pipelines,omitempty"`
+	// Pipelined Redis commands on different keys may overtake each other, if the namespace is spread.
+	ConcurrentPipelines bool `protobuf:"varint,23,opt,name=concurrent_pipelines,json=concurrentPipelines,proto3" json:"concurrent_pipelines,omitempty"`
 	// For all its clients together; it also applies while authentication is off.
 	Quota *Quota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
 	// Its keys are being deleted, and it serves no client. This cannot be undone.
@@ -425,6 +428,13 @@ func (x *Namespace) GetSpread() bool {
 func (x *Namespace) GetOrderedPipelines() bool {
 	if x != nil {
 		return x.OrderedPipelines
+	}
+	return false
+}
+
+func (x *Namespace) GetConcurrentPipelines() bool {
+	if x != nil {
+		return x.ConcurrentPipelines
 	}
 	return false
 }
@@ -2294,11 +2304,12 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x1f \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durabilityB\x12\n" +
-	"\x10_keyspace_events\"\xaf\x03\n" +
+	"\x10_keyspace_events\"\xe2\x03\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +
-	"\x11ordered_pipelines\x18\x03 \x01(\bR\x10orderedPipelines\x12*\n" +
+	"\x11ordered_pipelines\x18\x03 \x01(\bR\x10orderedPipelines\x121\n" +
+	"\x14concurrent_pipelines\x18\x17 \x01(\bR\x13concurrentPipelines\x12*\n" +
 	"\x05quota\x18\x04 \x01(\v2\x14.miruvor.pd.v1.QuotaR\x05quota\x12\x1a\n" +
 	"\bremoving\x18\x05 \x01(\bR\bremoving\x12\x1c\n" +
 	"\trestoring\x18\f \x01(\x04R\trestoring\x12\x0e\n" +

@@ -22,7 +22,7 @@ func Changes(from, to *pdpb.AccessPolicy) (lines []string) {
 		lines = append(lines, "change the root:"+describeEvents(to.KeyspaceEvents))
 	}
 	lines = append(lines, changes("namespace", from.Namespaces, to.Namespaces, func(n *pdpb.Namespace) string {
-		return fmt.Sprintf("spread=%t ordered_pipelines=%t removing=%t quota=[%s]", n.Spread, n.OrderedPipelines, n.Removing, describeQuota(n.Quota)) +
+		return fmt.Sprintf("spread=%t ordered_pipelines=%t removing=%t quota=[%s]", n.Spread, !HasConcurrentPipelines(n), n.Removing, describeQuota(n.Quota)) +
 			describeEvents(n.KeyspaceEvents) + describeRedisCluster(n) + describeEtcd(n) + describeSpreading(n) + describeRestoring(n)
 	})...)
 	lines = append(lines, changes("role", from.Roles, to.Roles, func(r *pdpb.AccessRole) string {

@@ -47,6 +47,8 @@ type Options struct {
 	// MaxAborts ends the transaction with BUSY once this many attempts have run into a lock (X18), unless an earlier
 	// attempt may have taken effect. With zero, only the deadline limits the attempts.
 	MaxAborts int
+	// NoLocks ends a transaction that only reads with BUSY if its first try fails, instead of taking locks (X12).
+	NoLocks bool
 	// FailFast ends the transaction with NO_QUORUM as soon as one of its shards is known to have no leader, unless
 	// the transaction may have taken effect (X26).
 	FailFast bool
@@ -198,6 +200,10 @@ func (t *Txn) plan() phase {
 	t.attemptAt = t.now
 	if t.isLate() {
 		t.expire()
+		return nil
+	}
+	if t.call.NoLocks && t.failedReads > 0 {
+		t.fail(kvpb.Detail(kvpb.Reason_REASON_BUSY, "the keys could not be read as one state without locks: try again"))
 		return nil
 	}
 	if t.failedReads < maxReads {

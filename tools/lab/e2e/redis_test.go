@@ -176,7 +176,8 @@ func TestEndToEndRedisReportsAShardWithoutQuorum(t *testing.T) {
 	if got := r.Do("set", "a", "2"); !strings.HasPrefix(got, "-CLUSTERDOWN ") && !strings.HasPrefix(got, "-UNKNOWN ") {
 		t.Errorf("a write: %q", got)
 	}
-	if got := r.Do("get", "a"); !strings.HasPrefix(got, "-CLUSTERDOWN ") {
+	// An unknown outcome closes the connection.
+	if got := redistest.Dial(t, c.router.redis).Do("get", "a"); !strings.HasPrefix(got, "-CLUSTERDOWN ") {
 		t.Errorf("a read: %q", got)
 	}
 }

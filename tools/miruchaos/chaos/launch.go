@@ -75,8 +75,8 @@ func (c *cluster) planRouter() launch.Daemon {
 }
 
 func (c *cluster) routerFlags(n int) (flags []string) {
-	if c.config.Pipelines {
-		flags = append(flags, pipelineRouterFlags[n%len(pipelineRouterFlags)])
+	if c.config.Pipelines && n%pipelineLayouts == 1 {
+		flags = append(flags, "--redis-namespace="+pipelineNamespace)
 	}
 	if c.config.InNamespace {
 		flags = append(flags, "--redis-namespace="+queueNamespace)

@@ -18,16 +18,14 @@ import (
 )
 
 const (
-	// pipelineNamespace is the name of the workload's namespace, which has one shard.
+	// pipelineNamespace is the name of the workload's namespace, which has one shard. The clients of every
+	// second router use it, and the others use the root.
 	pipelineNamespace = "pipelines"
+	pipelineLayouts   = 2
 	pipelineCommands  = 8
 	sendersPerRouter  = 2
 	readersPerSender  = 2
 )
-
-// pipelineRouterFlags has one flag for each of the two routers. Both flags make pipelined commands run in order: the
-// first explicitly, and the second by putting all keys into a namespace with one shard.
-var pipelineRouterFlags = []string{"--redis-pipelines=ordered", "--redis-namespace=" + pipelineNamespace}
 
 // pipelines is a workload for checking that pipelined Redis commands take effect in order. Each command of a pipeline
 // creates a key. Other connections wait until one of those keys appears, and then read the keys of the earlier
@@ -41,7 +39,7 @@ func runPipelines(ctx context.Context, c *cluster, r *rand.Rand) error {
 	if err := c.createNamespaces(ctx, keyspace.Namespace{Name: pipelineNamespace}); err != nil {
 		return fmt.Errorf("create a namespace: %w", err)
 	}
-	p := &pipelines{cluster: c, acknowledged: make([]int, len(pipelineRouterFlags))}
+	p := &pipelines{cluster: c, acknowledged: make([]int, pipelineLayouts)}
 	if err := c.runRounds(ctx, r, p.runRound); err != nil {
 		return err
 	}
@@ -92,7 +90,7 @@ func (p *pipelines) runRound(ctx context.Context, fault namedFault, r *rand.Rand
 		if err != nil {
 			return said, err
 		}
-		p.acknowledged[i/sendersPerRouter%len(pipelineRouterFlags)] += acknowledged
+		p.acknowledged[i/sendersPerRouter%pipelineLayouts] += acknowledged
 		total += acknowledged
 	}
 	return fmt.Sprintf("%s; %s acknowledged", said, plural.Of(total, "command")), nil

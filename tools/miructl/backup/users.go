@@ -168,7 +168,10 @@ func (m *merge) mergeNamespaces(into, saved *pdpb.AccessPolicy) {
 			continue
 		}
 		m.mergeQuota(own, n.Quota)
-		if n.OrderedPipelines && !own.OrderedPipelines && m.admit("ordered pipelines of namespace "+n.Name, false) {
+		if access.HasConcurrentPipelines(n) && own.Spread && !access.HasConcurrentPipelines(own) &&
+			m.admit("concurrent pipelines of namespace "+n.Name, own.OrderedPipelines) {
+			own.OrderedPipelines, own.ConcurrentPipelines = false, true
+		} else if n.OrderedPipelines && !own.OrderedPipelines && m.admit("ordered pipelines of namespace "+n.Name, own.ConcurrentPipelines) {
 			own.OrderedPipelines = true
 		}
 		if n.RedisCluster && !own.RedisCluster && m.admit("the Redis mode of namespace "+n.Name, false) {

@@ -135,7 +135,8 @@ func importNamespaces(p *pdpb.AccessPolicy, imported []*pdpb.Namespace) error {
 		case old.Removing:
 			return exit.Negative(admin.BeingRemoved(old))
 		default:
-			old.Spread, old.OrderedPipelines, old.Quota = n.Spread, n.OrderedPipelines, n.Quota
+			old.Spread, old.Quota = n.Spread, n.Quota
+			old.OrderedPipelines, old.ConcurrentPipelines = n.OrderedPipelines, n.ConcurrentPipelines
 			old.RedisCluster, old.Etcd = n.RedisCluster, old.Etcd || n.Etcd
 			old.KeyspaceEvents = cmp.Or(n.KeyspaceEvents, old.KeyspaceEvents)
 		}

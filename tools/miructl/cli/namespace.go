@@ -43,7 +43,7 @@ func newNamespaceCreate(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a namespace with 16 databases and its own channels", Args: cobra.ExactArgs(1),
 		Long: `Create a namespace with 16 databases and its own channels. By default it lives in
-one shard, where commands keep Redis's order and cost least. Its name decides
+one shard, where commands cost least. Its name decides
 which, and with --own-shard no other namespace is there. With --spread it can
 outgrow a shard. miructl namespace spread does that later, while it serves.
 With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
@@ -144,7 +144,7 @@ func newNamespaceSet(e *env) *cobra.Command {
 
 func addPipelinesFlag(cmd *cobra.Command, mode *string) {
 	cmd.Flags().StringVar(mode, "pipelines", "",
-		"`mode` of pipelined commands on different keys of a spread namespace: concurrent, or the slower ordered, as in Redis")
+		"`mode` of pipelined commands on different keys of a spread namespace: ordered, as in Redis and by default, or concurrent, in any order")
 }
 
 func setPipelines(n *pdpb.Namespace, mode string) error {
@@ -154,7 +154,7 @@ func setPipelines(n *pdpb.Namespace, mode string) error {
 	case mode == pipelinesConcurrent && !n.Spread:
 		return exit.Misuse(fmt.Errorf("--pipelines=%s needs a spread namespace: one shard always keeps the order", mode))
 	}
-	n.OrderedPipelines = mode == pipelinesOrdered
+	n.OrderedPipelines, n.ConcurrentPipelines = mode == pipelinesOrdered, mode == pipelinesConcurrent
 	return nil
 }
 

@@ -155,7 +155,7 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 	if n.Removing {
 		v.State, v.Spreading = "removing", nil
 	}
-	if n.Spread && !n.OrderedPipelines {
+	if access.HasConcurrentPipelines(n) {
 		v.Pipelines = pipelinesConcurrent
 	}
 	if u.GetCounted() {

@@ -63,7 +63,7 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("  redis-cli %s get hello\n      \"world\"", p.redisFlags())
 	if p.hasDemo {
 		p.say("  REDISCLI_AUTH=$(cat %s) redis-cli %s set hello there", shellPath(p.plan.demoTokenFile()), p.redisFlags())
-		p.say("      OK, in the namespace %s: it has its own keys, and pipelines keep Redis's order there", demoName)
+		p.say("      OK, in the namespace %s, which has its own keys", demoName)
 	}
 	p.say("  curl http://%s/v1/kv/hello\n      world", p.plan.router.http())
 	p.say("  etcdctl %s put greeting hello\n      OK", p.etcdFlags())

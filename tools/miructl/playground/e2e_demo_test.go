@@ -68,7 +68,6 @@ func TestEndToEndTheDemoTokenStaysInItsNamespace(t *testing.T) {
 		"kv get a":                  "by-http",
 		"kv scan":                   "a by-http",
 		"kv get a --namespace demo": "by-http",
-		"kv get {__ns:demo__}0:a":   "by-http",
 		"namespace show demo":       "1 key",
 		"user ls":                   "cannot administer the cluster",
 	} {
@@ -102,7 +101,7 @@ func TestEndToEndAProtectedPlaygroundOffersNamespacesWithUsers(t *testing.T) {
 	for _, login := range []struct{ user, secret, want string }{
 		{"demo", demoToken, "namespace:demo pipelines:ordered"},
 		{"app", appToken, "namespace:app pipelines:ordered"},
-		{"admin", "secret", "namespace: pipelines:concurrent"},
+		{"admin", "secret", "namespace: pipelines:ordered"},
 	} {
 		redis := redistest.Dial(t, p.ready.Routers[0].Redis)
 		expectText(t, redis.Do("auth", login.user, login.secret)+redis.Do("incr", "n"), "+OK :1")

@@ -85,7 +85,7 @@ func TestAScriptIsNotRepeatedAfterAnUnknownOutcome(t *testing.T) {
 			}
 			m.StartInternal(r, transact.Options{}, func(*kvpb.Response) {})
 			return resptest.Refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
-		}), nil)
+		}), resptest.Concurrent)
 		resptest.Exchange(t, c, "eval "+resptest.Increment+" 1 a; get a", "-UNKNOWN 1")
 	})
 }

@@ -50,7 +50,7 @@ func TestAScriptThatLeavesItsTagUnexpectedlyIsNeverOutOfOrder(t *testing.T) {
 					close(overtaken)
 				}
 				return nil
-			}), nil)
+			}), resptest.Concurrent)
 			resptest.Exchange(t, c, call+"a", ":1") // so far it keeps to its tag
 			resptest.Exchange(t, c, pipeline, want)
 			resptest.Exchange(t, c, "del slow", fmt.Sprint(":", 1-strings.Count(want, "TRYAGAIN")))
@@ -74,7 +74,7 @@ func TestScriptsThatKeepToTheirTagsRunConcurrently(t *testing.T) {
 				commits.Wait()
 			}
 			return nil
-		}), nil)
+		}), resptest.Concurrent)
 		pipeline := "eval " + resptest.Increment + " 1 first"
 		for i := range calls {
 			pipeline += fmt.Sprintf("; eval %s 1 k%d", resptest.Increment, i)

@@ -70,8 +70,8 @@ func TestAPipelineOfCallsReadsTheVersionOfTheLibrariesOnce(t *testing.T) {
 		return nil
 	}), resptest.NamespacePolicy(true))("wiki")
 	c.Do("function", "load", libraryOf("f", "return redis.call('incr', keys[1])"))
-	resptest.Exchange(t, c, "fcall f 1 a", ":1")
-	resptest.Exchange(t, c, "fcall f 1 a; fcall f 1 b; fcall f 1 a; fcall f 1 c", ":2 :1 :3 :1")
+	resptest.Exchange(t, c, "fcall f 1 {t}a", ":1")
+	resptest.Exchange(t, c, "fcall f 1 {t}a; fcall f 1 {t}b; fcall f 1 {t}a; fcall f 1 {t}c", ":2 :1 :3 :1")
 	if reads.Load() != 1 {
 		t.Errorf("%d reads", reads.Load())
 	}

@@ -55,13 +55,16 @@ type Executor struct {
 	Oversized atomic.Int64
 
 	config Config
+	runs   runGroups
 	// hasCollections is true once an op on a collection has succeeded, which proves that the cluster's feature level
 	// supports collections.
 	hasCollections atomic.Bool
 }
 
 // New returns an Executor.
-func New(c Config) *Executor { return &Executor{config: c} }
+func New(c Config) *Executor {
+	return &Executor{config: c, runs: runGroups{lanes: map[laneID]*lane{}}}
+}
 
 // Client describes one connection. Its fields may change only while none of its commands is in progress.
 type Client struct {
@@ -72,6 +75,11 @@ type Client struct {
 	Namespace uint64
 	// Abandoned reports whether the client has left. It must not block.
 	Abandoned func() bool
+
+	// answerBytes is the average size of the answers in the client's last run over shards, or zero.
+	answerBytes int
+	// loneReads is how many of its next runs that only read must stay out of groups.
+	loneReads int
 }
 
 // Command describes what a client wants done. Exactly one of the fields Request, Atomic and Function is set.

@@ -59,7 +59,7 @@ func TestSplitMultiRunsOneTransactionForEachTag(t *testing.T) {
 			return resptest.Refuse(kvpb.Reason_REASON_NO_QUORUM, "")
 		}
 		return nil
-	}), func(c *resp.Config) { c.SplitMulti = true })
+	}), func(c *resp.Config) { c.SplitMulti, c.Pipelines = true, resp.PipelinesConcurrent })
 	resptest.Exchange(t, c, "multi; mset a 1 b 5; incr down; incr b; exec; get b", "+OK +QUEUED +QUEUED +QUEUED *3 +OK -CLUSTERDOWN :6 6")
 	resptest.Exchange(t, c, "watch a; multi; incr b; incr down; exec", "+OK +OK +QUEUED +QUEUED *2 :7 :1") // never split
 }
@@ -140,7 +140,7 @@ func TestSlowLogKeepsCommandAndKeyButNoValue(t *testing.T) {
 		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(*kvpb.Request) *kvpb.Response {
 			time.Sleep(11 * time.Millisecond) // a slow shard
 			return nil
-		}), nil)
+		}), resptest.Concurrent)
 		resptest.Exchange(t, c, "ping; get a; set a secret; slowlog len", "+PONG $-1 +OK :2")
 		if got := c.Do("slowlog", "get", "1"); !strings.HasPrefix(got, "*1\r\n*6\r\n:1\r\n") || !strings.Contains(got, redistest.Encode("SET", "a")) {
 			t.Errorf("%q", got)

@@ -76,7 +76,7 @@ func TestPopsThatFollowPushesStartFewAtOnce(t *testing.T) {
 	for i := range 50 {
 		fmt.Fprintf(&commands, "rpush l%d a; lpop l%d 1000; ", i, i)
 	}
-	c := resptest.Dial(t, m, nil)
+	c := resptest.Dial(t, m, resptest.Concurrent)
 	c.Send(resptest.Commands("ping; " + commands.String() + "ping"))
 	resptest.ExpectPushes(t, c, "+PONG") // it is sent once all requests of the batch have started
 	if n := waiting.Load(); n > 5 {

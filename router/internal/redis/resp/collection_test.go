@@ -63,7 +63,7 @@ func TestAPopThatIsTooLargeForARetryRunsAsAJob(t *testing.T) {
 
 func TestPipelinedCommandsOnOneCollectionShareRequests(t *testing.T) {
 	m := resptest.NewStore()
-	c := resptest.Dial(t, m, nil)
+	c := resptest.Dial(t, m, resptest.Concurrent)
 	resptest.Exchange(t, c, "hset h a 1", ":1")
 	before := m.Count()
 	resptest.Exchange(t, c, "hset h b 2; expire h 100; hdel h a; hget h a; hget h b; hlen h; del h; hlen h", ":1 :1 :1 $-1 2 :1 :1 :0")

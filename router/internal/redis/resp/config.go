@@ -94,8 +94,8 @@ type Config struct {
 	SplitMulti bool
 	// MultiKey says whether commands such as MSET, MGET and DEL are atomic or run per key. Default MultiKeyAtomic.
 	MultiKey string
-	// Pipelines decides whether pipelined commands on different keys take effect in order. Default
-	// PipelinesConcurrent.
+	// Pipelines decides whether pipelined commands on different keys take effect in order in the root
+	// namespace. Default PipelinesOrdered.
 	Pipelines string
 	// Namespace is the default namespace of connections. It applies unless the client's user or access token has its
 	// own namespace. The empty string means the root namespace.
@@ -124,7 +124,7 @@ func (c Config) withDefaults() Config {
 	c.RunTime = cmp.Or(c.RunTime, defaultRunTime)
 	c.RetryTime = cmp.Or(c.RetryTime, defaultRetryTime)
 	c.MultiKey = cmp.Or(c.MultiKey, MultiKeyAtomic)
-	c.Pipelines = cmp.Or(c.Pipelines, PipelinesConcurrent)
+	c.Pipelines = cmp.Or(c.Pipelines, PipelinesOrdered)
 	c.MaxCursors = cmp.Or(c.MaxCursors, defaultMaxCursors)
 	if c.Guard == nil {
 		c.Guard = guard.Open()

@@ -16,7 +16,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// batch executes pipelined commands concurrently, preserving order only per key.
+// batch executes pipelined commands together. By default [totalOrder] chooses them, so that they take effect in the
+// order sent. With PipelinesConcurrent, the batch preserves the order only per key, as follows.
 //
 // The router does not order requests that are in flight together: a request that is retried can take effect after a
 // later one. Waiting for each response would cost a round trip per command. So a batch has at most one request in
@@ -296,9 +297,11 @@ func (b *batch) wake() {
 func (b *batch) execute(w *wire.Writer) {
 	began := time.Now()
 	b.waited = true
-	if b.order.run.commands > 1 && !b.sendRun() {
-		b.executeOneByOne(w)
-		return
+	if b.order.run.commands > 1 {
+		if divide := b.sendRun(); divide != nil {
+			divide(w)
+			return
+		}
 	}
 	b.start(window)
 	if b.begun == b.used {

@@ -49,7 +49,7 @@ func TestMergedCommandsRunAloneAfterARefusal(t *testing.T) {
 func TestMergedWritesNeverRunAgainAfterAnUnknownOutcome(t *testing.T) {
 	unknown := kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "")
 	unknown.Kind = kvpb.Kind_KIND_UNKNOWN
-	c := resptest.Dial(t, refusingShared(unknown), nil)
+	c := resptest.Dial(t, refusingShared(unknown), resptest.Concurrent)
 	c.Send(resptest.Commands("incr n; incr n; get n"))
 	if got := resptest.Brief(c.Answer() + c.Answer() + c.Answer()); !strings.HasSuffix(got, " $-1") {
 		t.Fatalf("safety violation: %s", got)

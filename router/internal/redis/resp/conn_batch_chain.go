@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
+	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -117,7 +118,7 @@ func (ch *chain) execute() (ranAll bool) {
 	c, links, requests := ch.conn, ch.links, ch.requests
 	*ch = chain{conn: c}
 	defer c.server.buffers.Release(requests * requestBytes)
-	if n := switchesOf(links); n < minSwitches || requests > n*maxRequestsPerSwitch {
+	if n := switchesOf(links, c.batch.order.on); n < minSwitches || requests > n*maxRequestsPerSwitch {
 		for _, l := range links {
 			ch.moveToBatch(l)
 		}
@@ -169,15 +170,15 @@ func (ch *chain) answer(l link, began time.Time, first bool) {
 
 // switchesOf estimates how often a series of commands alternates between jobs and other commands. For example, EVAL,
 // SET, EVAL has two switches. To keep the commands in order, each switch normally starts a new batch with its own
-// commit.
-func switchesOf(links []link) (n int) {
+// commit. In an ordered pipeline, so does a job that goes to another queue than the one before it.
+func switchesOf(links []link, ordered bool) (n int) {
 	var last *commandPlan
 	for i := range links {
 		p := &links[i].plan
 		if len(p.requests) == 0 {
 			continue
 		}
-		if last != nil && !sameKind(last, p) {
+		if last != nil && (!sameKind(last, p) || (ordered && changesQueue(last, p))) {
 			n++
 		}
 		last = p
@@ -190,6 +191,10 @@ func sameKind(a, b *commandPlan) bool {
 		return a.job == b.job
 	}
 	return a.job.Exclusive() == b.job.Exclusive() && a.job.DeclaresKeys() == b.job.DeclaresKeys()
+}
+
+func changesQueue(a, b *commandPlan) bool {
+	return b.job != nil && !b.job.Exclusive() && partition.Of(a.requests[0].Key) != partition.Of(b.requests[0].Key)
 }
 
 // run executes the given pipelined commands as jobs, in order. The result says which commands were executed. Each

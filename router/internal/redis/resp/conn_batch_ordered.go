@@ -29,9 +29,9 @@ const (
 // Requests that are in flight together may take effect in any order, because some may be retried. So a batch starts
 // only when the previous batch has been answered, and holds only one of the following:
 //
-//   - Consecutive commands for one shard, called a run. They are sent as one Txn, in which an operation can fail
-//     without affecting the others. The shard applies the Txn at one log index, and at most once however often it is
-//     sent.
+//   - Consecutive commands, called a run. They are sent as one Txn, in which an operation can fail without affecting
+//     the others. The Txn takes effect at one moment, also over several shards, and at most once however often it is
+//     sent. A run that is refused, or seldom changes its shard, is divided (conn_batch_divide.go).
 //   - Jobs that pass through the same job queue, which keeps their order; see tagOrder.
 //   - Any other command, alone.
 //
@@ -44,24 +44,36 @@ type totalOrder struct {
 	on       bool
 	shardOf  func(key []byte) ident.ShardID
 	confined func() bool // reports whether the cluster's feature level limits a Txn to one partition hash
-	inDoubt  bool        // a write has had an unknown outcome
+	// ignoresOwnWrites reports whether CLIENT TRACKING has NOLOOP, which needs the version of each write.
+	ignoresOwnWrites func() bool
+	inDoubt          bool // a write has had an unknown outcome
 	// jobInDoubt is set by the runner's goroutine as soon as a job ends with an unknown outcome. inDoubt follows only
 	// with that job's reply, which is too late for the jobs that are queued behind it.
 	jobInDoubt atomic.Bool
 
 	run    run
 	closed bool // the batch takes no further requests
+	// byShard is set while a run is divided at each change of shard. leaderless then holds the refusal of each shard for
+	// which one of its commands has waited in vain.
+	byShard    bool
+	leaderless map[ident.ShardID]*kvpb.Response
 }
 
 // run describes consecutive commands that will be sent together as one Txn request, which keeps them in order. The
-// struct tracks only their total size and their partition hashes.
+// struct tracks only their total size, their partition hashes and their shards.
 type run struct {
 	commands, operations, bytes int
-	first                       []byte // the first key that the commands use
-	hash                        partition.Hash
-	manyHashes                  bool
+	last                        []byte         // the last key that the commands use
+	hash                        partition.Hash // that key's hash
+	shard                       ident.ShardID  // that key's shard, if manyHashes is set
+	shardChanges                int            // how often a key lies in another shard than the one before it
+	manyHashes, writes          bool
 	wrote                       bool // the Txn has been sent, and had writes
 }
+
+// minShardChanges is the fewest changes of shard for which a run becomes a transaction over shards. Such a transaction
+// takes two round trips, and two log entries in each shard. With fewer changes, one request for each shard costs no more.
+const minShardChanges = 3
 
 // notRun is the error for a request that is skipped to keep a pipeline in order (PipelinesOrdered). Requests are
 // skipped after a write with an unknown outcome, because they could overtake that write.
@@ -73,8 +85,8 @@ var errNotRun = kvpb.Error(notRun.GetError())
 // merge requests for the same key, except for a read that repeats the previous read.
 func (b *batch) addInOrder(p commandPlan, c call) bool {
 	o := &b.order
-	if o.inDoubt && len(p.requests) > 0 {
-		p, c = withoutRunning(p, c)
+	if refusal := o.refusalOf(&p); refusal != nil {
+		p, c = withoutRunning(p, c, refusal)
 	}
 	longer, shares := o.extend(&p, b.observe != nil)
 	var fits bool
@@ -130,18 +142,17 @@ func (b *batch) repeatsLastRead(req *batchRequest) bool {
 	return last.Extract != nil && b.canShare(last, req)
 }
 
-// withoutRunning changes a command so that it fails without running. Its error reply, notRun, says that an earlier
-// write has an unknown outcome.
-func withoutRunning(p commandPlan, c call) (commandPlan, call) {
+// withoutRunning changes a command so that it gets the given refusal without running.
+func withoutRunning(p commandPlan, c call, refusal *kvpb.Response) (commandPlan, call) {
 	// If the command is a job, complete the job with an error. This frees any memory that the job still holds from an
 	// earlier attempt in chain.run.
 	if p.job != nil {
-		p.job.Prepare(func(*kvpb.Response) {}).Done(errNotRun)
+		p.job.Prepare(func(*kvpb.Response) {}).Done(kvpb.Error(refusal.GetError()))
 		c.refs = 0
 		return commandPlan{}, c
 	}
 	for i := range p.requests {
-		p.requests[i].Known = notRun
+		p.requests[i].Known = refusal
 	}
 	p.group = nil
 	return p, c
@@ -183,6 +194,7 @@ func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool)
 	r = o.run
 	r.commands++
 	for i := range p.requests {
+		r.writes = r.writes || p.requests[i].Write
 		switch req := &p.requests[i]; {
 		case req.Known != nil:
 		case req.Request.GetBatchWrite() != nil, req.OutsideLog():
@@ -195,6 +207,7 @@ func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool)
 			return r, false
 		}
 	}
+	needsVersions = needsVersions || (r.writes && o.ignoresOwnWrites())
 	return r, !r.manyHashes || (!needsVersions && !o.confined())
 }
 
@@ -216,36 +229,56 @@ func (o *totalOrder) addTxn(r *run, txn *kvpb.TxnRequest) bool {
 func (o *totalOrder) addOperation(r *run, key []byte, bytes int) bool {
 	r.operations++
 	r.bytes += bytes
-	switch hash := partition.Of(key); {
-	case r.first == nil:
-		r.first, r.hash = key, hash
-	case hash == r.hash:
-	case o.shardOf(key) != o.shardOf(r.first):
-		return false
-	default:
-		r.manyHashes = true
-	}
-	return r.operations <= shardcmd.MaxBatch && r.bytes <= maxMergedBytes
-}
-
-// sendRun sends all commands of the batch as one Txn, and gives each command its part of the response. It returns
-// false if the Txn was refused but the commands might succeed separately. The caller should then execute them one by
-// one.
-func (b *batch) sendRun() bool {
-	slots := b.slots[:b.used]
-	txn, writes, ops := joinSlots(slots, b.order.run.operations)
-	// The responses of these reads would have to be kept beyond the memory limit.
-	if writes && b.budget.Overdrawn() && slices.ContainsFunc(slots, (*slot).onlyReads) {
-		return false
-	}
-	var response *kvpb.Response
-	if len(txn.ThenOps) > 0 {
-		b.flush() // send the replies of the previous batch before waiting
-		response = b.awaitTxn(txn, writes, ops)
-		if execute.RunsPerCommand(response) || (!writes && execute.ReadMetLimit(response)) {
-			return false
+	hash := partition.Of(key)
+	if r.operations > 1 && hash != r.hash {
+		if !r.manyHashes {
+			r.manyHashes, r.shard = true, o.shardOf(r.last)
+		}
+		if shard := o.shardOf(key); shard != r.shard {
+			r.shard = shard
+			r.shardChanges++
 		}
 	}
+	r.last, r.hash = key, hash
+	return r.operations <= shardcmd.MaxBatch && r.bytes <= maxMergedBytes && (r.shardChanges == 0 || !o.byShard)
+}
+
+// sendRun sends all commands of the batch as one Txn, and gives each command its part of the response. If the run is
+// not worth a transaction over shards, or is refused, it has no effect. The result then is the method that divides it.
+func (b *batch) sendRun() (divide func(*wire.Writer)) {
+	changes := b.order.run.shardChanges
+	if changes > 0 && changes < minShardChanges {
+		return b.executeByShard
+	}
+	txn, writes, ops := joinSlots(b.slots[:b.used], b.order.run.operations)
+	// The responses of these reads would have to be kept beyond the memory limit.
+	if writes && b.budget.Overdrawn() && slices.ContainsFunc(b.slots[:b.used], (*slot).onlyReads) {
+		return b.executeOneByOne
+	}
+	var response *kvpb.Response
+	b.flush() // send the replies of the previous batch before waiting
+	switch {
+	case changes > 0:
+		var division execute.Division
+		switch response, division = b.executor.RunOverShards(b.client, txn); division {
+		case execute.Halves:
+			return b.executeHalves
+		case execute.ByShard:
+			return b.executeByShard
+		case execute.Undivided:
+		}
+	case len(txn.ThenOps) > 0:
+		response = b.awaitTxn(txn, writes, ops)
+		if execute.RunsPerCommand(response) || (!writes && execute.ReadMetLimit(response)) {
+			return b.executeOneByOne
+		}
+	}
+	b.answerRun(response, writes)
+	return nil
+}
+
+func (b *batch) answerRun(response *kvpb.Response, writes bool) {
+	slots := b.slots[:b.used]
 	b.order.run.wrote = writes
 	b.missing.Add(int64(len(slots)))
 	b.begun = len(slots)
@@ -265,7 +298,6 @@ func (b *batch) sendRun() bool {
 			answers = answers[1:]
 		}
 	}
-	return true
 }
 
 func joinSlots(slots []*slot, operations int) (txn *kvpb.TxnRequest, writes, ops bool) {
@@ -310,31 +342,6 @@ func overwrites(txn *kvpb.TxnRequest) bool {
 	return false
 }
 
-// executeOneByOne runs the batch's commands one after another. It is the fallback if the single Txn request that
-// combined them was refused.
-func (b *batch) executeOneByOne(w *wire.Writer) {
-	calls, refs := slices.Clone(b.calls), b.refs
-	plans := make([]commandPlan, len(calls))
-	for i, c := range calls {
-		for _, r := range refs[:c.refs] {
-			plans[i].requests = append(plans[i].requests, r.slot.KeyRequest)
-			plans[i].group = r.slot.group
-		}
-		if group := plans[i].group; group != nil {
-			group.slots = nil
-		}
-		refs = refs[c.refs:]
-	}
-	b.clear()
-	for i, c := range calls {
-		if r := plans[i].requests; len(r) == 1 && !r[0].Write && b.clientIsGone(w) {
-			r[0].Known = skippedRead
-		}
-		b.addInOrder(plans[i], c)
-		b.execute(w)
-	}
-}
-
 // beginReply keeps a published message from overtaking a write with an unknown outcome, which may still take effect.
 // It is called before each reply. When it sees such a write, it sets o.inDoubt, and from then on makes every PUBLISH
 // fail.
@@ -344,6 +351,9 @@ func (o *totalOrder) beginReply(c *call, refs []ref) {
 	}
 	if o.inDoubt && c.publishes && len(refs) == 0 {
 		c.reply = commands.Refuses(commands.ErrorOf(notRun.GetError()))
+	}
+	if o.byShard {
+		o.noteLeaderless(refs)
 	}
 	o.inDoubt = o.inDoubt || slices.ContainsFunc(refs, func(r ref) bool { return r.slot.inDoubt() })
 }

@@ -121,7 +121,8 @@ func TestNoCommandFollowsAWriteInDoubt(t *testing.T) {
 				if got := resptest.Brief(c.Answer() + c.Answer()); got != "-UNKNOWN -TRYAGAIN" {
 					t.Errorf("%s; %s: %s", first, later, got)
 				}
-				if later == "publish news 1" && resptest.Brief(c.Answer()) != "-TRYAGAIN" { // it has joined the first batch
+				joins := later == "publish news 1" || (later == "set b 1" && first == "set a 1")
+				if joins && resptest.Brief(c.Answer()) != "-TRYAGAIN" { // it has joined the first batch
 					t.Errorf("%s; %s: the next command is not refused", first, later)
 				}
 				expectClosed(t, c)

@@ -80,9 +80,9 @@ func (g *gate) open(key string) {
 	}
 }
 
-func TestAPipelineRunsConcurrentlyAndRepliesInOrder(t *testing.T) {
+func TestAConcurrentPipelineRepliesInOrder(t *testing.T) {
 	m := resptest.NewStore()
-	_, addr := resptest.Serve(t, m, nil)
+	_, addr := resptest.Serve(t, m, resptest.Concurrent)
 	c := redistest.Dial(t, addr)
 	g := closeGate(m, "a", "b", "c")
 	c.Send(resptest.Pipeline("set a 1", "set b 2", "set c 3", "ping"))
@@ -101,7 +101,7 @@ func TestAPipelineRunsConcurrentlyAndRepliesInOrder(t *testing.T) {
 
 func TestCommandsOnOneKeyRunInOrder(t *testing.T) {
 	m := resptest.NewStore()
-	_, addr := resptest.Serve(t, m, nil)
+	_, addr := resptest.Serve(t, m, resptest.Concurrent)
 	c := redistest.Dial(t, addr)
 	g := closeGate(m, "a")
 	c.Send(resptest.Pipeline("set a 1", "get a", "append a 2", "get a", "mget b a"))
@@ -122,7 +122,7 @@ func TestCommandsOnOneKeyRunInOrder(t *testing.T) {
 
 func TestConsecutiveWritesOfOneKeyAreMerged(t *testing.T) {
 	m := resptest.NewStore()
-	_, addr := resptest.Serve(t, m, nil)
+	_, addr := resptest.Serve(t, m, resptest.Concurrent)
 	c := redistest.Dial(t, addr)
 	// The gate makes sure that the rest arrives as one: it is read while the
 	// first is in flight.
@@ -165,7 +165,7 @@ func TestLargePreviousValuesAreReturnedInFull(t *testing.T) {
 
 func TestReadsOfOneKeyShareARequest(t *testing.T) {
 	m := resptest.NewStore()
-	_, addr := resptest.Serve(t, m, nil)
+	_, addr := resptest.Serve(t, m, resptest.Concurrent)
 	c := redistest.Dial(t, addr)
 	g := closeGate(m, "gate")
 	c.Send(resptest.Pipeline("set gate 1"))
@@ -183,7 +183,7 @@ func TestReadsOfOneKeyShareARequest(t *testing.T) {
 
 func TestASlowReplyDelaysOnlyLaterReplies(t *testing.T) {
 	m := resptest.NewStore()
-	_, addr := resptest.Serve(t, m, nil)
+	_, addr := resptest.Serve(t, m, resptest.Concurrent)
 	c := redistest.Dial(t, addr)
 	g := closeGate(m, "slow")
 	c.Send(resptest.Pipeline("set quick 1", "set slow 2", "set quick2 3"))

@@ -32,6 +32,7 @@ func TestCommandsThatArriveWhileOneRunsStartTogether(t *testing.T) {
 			encryption := tlstest.Certificate(t)
 			encryption.ServerName = "127.0.0.1"
 			_, addr := resptest.Serve(t, m, func(c *resp.Config) {
+				resptest.Concurrent(c)
 				if secure {
 					c.TLS = encryption
 				}

@@ -386,7 +386,9 @@ func TestMemoryPerCommandIsBounded(t *testing.T) {
 
 // GETDEL returns the deleted value even when the budget is exhausted.
 func TestPreviousValuesCountTowardTheBudget(t *testing.T) {
-	_, addr := resptest.Serve(t, generous{resptest.NewStore(), make([]byte, 4<<20)}, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
+	_, addr := resptest.Serve(t, generous{resptest.NewStore(), make([]byte, 4<<20)}, func(c *resp.Config) {
+		c.MaxHeldBytes, c.Pipelines = 16<<20, resp.PipelinesConcurrent
+	})
 	greedy, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	var commands []string
 	for i := range 20 {

@@ -170,7 +170,7 @@ func TestMGETReadsALongStringOnceThatItNamesTwice(t *testing.T) {
 		return nil
 	})
 	c := resptest.Dial(t, store, func(c *resp.Config) {
-		c.Guard, c.Namespace, c.MultiKey = resptest.GuardWithNamespaces(), resptest.Wiki.Name, resp.MultiKeyPerKey
+		c.Guard, c.Pipelines, c.MultiKey = resptest.GuardWithNamespaces(), resp.PipelinesConcurrent, resp.MultiKeyPerKey
 	})
 	value := longValue()
 	c.Do("set", "k", value)

@@ -30,7 +30,7 @@ func TestACommandWithSeveralKeysIsOneRequestUnlessItRunsPerKey(t *testing.T) {
 		requests int
 	}{{"", 1}, {resp.MultiKeyPerKey, 2}} {
 		m := resptest.NewStore()
-		c := resptest.Dial(t, m, func(c *resp.Config) { c.MultiKey = test.mode })
+		c := resptest.Dial(t, m, func(c *resp.Config) { c.MultiKey, c.Pipelines = test.mode, resp.PipelinesConcurrent })
 		for _, example := range multiKeyExamples {
 			before := m.Count()
 			c.Send(redistest.Encode(strings.Split(example[0], " ")...))
@@ -55,7 +55,7 @@ func TestACommandWithOneKeyNeedsNoTransaction(t *testing.T) {
 			return resptest.Refuse(kvpb.Reason_REASON_FAULT, "")
 		}
 		return nil
-	}), nil)
+	}), resptest.Concurrent)
 	resptest.Exchange(t, c, "mset a 1; mset a 2 a 3; mget a a; del a a", "+OK +OK *2 3 3 :1")
 }
 
@@ -169,7 +169,7 @@ func TestAReadDoesNotFailWithTheOtherKeysOfAnEarlierCommand(t *testing.T) {
 			return resptest.Refuse(kvpb.Reason_REASON_NO_QUORUM, "")
 		}
 		return nil
-	}), nil)
+	}), orderedShards)
 	resptest.Exchange(t, c, "mget a down; get a; exists a down; watch a", "-CLUSTERDOWN $-1 -CLUSTERDOWN +OK")
 }
 

@@ -87,7 +87,7 @@ func (c *conn) enter(n guard.Namespace) {
 	c.meter.activity = c.server.activityOf(n.ID)
 	c.batch.client.Namespace = n.ID
 	c.use(commands.NewDatabase(n.Database(db), c.server.config.Guard.HasKeyspaces()))
-	c.batch.order.on = n.OneShard() || n.OrderedPipelines || c.server.config.Pipelines == PipelinesOrdered
+	c.batch.order.on = !n.ConcurrentPipelines && (!n.IsRoot() || c.server.config.Pipelines == PipelinesOrdered)
 	c.updateInfo(func(a *clientInfo) { a.namespace = n.ID })
 }
 

@@ -30,6 +30,7 @@
 //	how a reply is encoded                      wire/writer.go
 //	which commands of a pipeline run together   conn_batch.go, conn_batch_order.go
 //	the order of all commands of a pipeline     conn_batch_ordered.go
+//	how a run over shards is divided            conn_batch_divide.go; execute/run.go
 //	how scripts commit with other commands      conn_batch_chain.go; execute/chain.go
 //	a connection's namespace; its channels      conn_namespace.go; namespace.go
 //	a connection whose namespace is spread      conn_spread.go

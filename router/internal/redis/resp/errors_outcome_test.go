@@ -49,7 +49,10 @@ func TestAWriteGetsUNKNOWNExactlyIfItMayHaveTakenEffect(t *testing.T) {
 				waittest.InVirtualTime(t, func(t *testing.T) {
 					store := newFailingWrites(row.Reason)
 					resptest.Exchange(t, resptest.Dial(t, store.Store, nil), "set s 1; rpush l a b", "+OK :2")
-					c := resptest.Dial(t, store, func(c *resp.Config) { c.MultiKey, c.RetryTime = mode, 100*time.Millisecond })
+					c := resptest.Dial(t, store, func(c *resp.Config) {
+						c.MultiKey, c.RetryTime = mode, 100*time.Millisecond
+						resptest.Concurrent(c) // the connection then outlasts an unknown outcome
+					})
 					for _, commands := range writes {
 						c.Send(resptest.Commands(commands))
 						var got string

@@ -29,7 +29,7 @@ func TestErrorsStateTheOutcome(t *testing.T) {
 		"down": kvpb.Reason_REASON_NO_QUORUM, "lost": kvpb.Reason_REASON_CONNECTION_LOST,
 		"busy": kvpb.Reason_REASON_BUSY, "early": kvpb.Reason_REASON_NOT_READY,
 	}}
-	_, addr := resptest.Serve(t, f, func(c *resp.Config) { c.MultiKey = resp.MultiKeyPerKey })
+	_, addr := resptest.Serve(t, f, func(c *resp.Config) { c.MultiKey, c.Pipelines = resp.MultiKeyPerKey, resp.PipelinesConcurrent })
 	c := redistest.Dial(t, addr)
 	const why = " shard 3  has no quorum\r\n" // line breaks would end the answer
 	for _, step := range []struct {

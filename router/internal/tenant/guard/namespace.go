@@ -21,16 +21,16 @@ type Namespace struct {
 	keyspace.Namespace
 	// ID distinguishes the namespace from a removed one that had the same name.
 	ID uint64
-	// OrderedPipelines makes pipelined Redis commands take effect in the order sent, even across shards. RedisCluster
+	// ConcurrentPipelines lets pipelined Redis commands on different keys overtake each other. RedisCluster
 	// makes routers appear as a Redis Cluster to the namespace's clients.
-	OrderedPipelines, RedisCluster bool
+	ConcurrentPipelines, RedisCluster bool
 	// Etcd says that the namespace serves etcd's API.
 	Etcd bool
 }
 
 // NamespaceOf converts a namespace's record to a Namespace. A nil record stands for the root namespace.
 func NamespaceOf(record *pdpb.Namespace) Namespace {
-	return Namespace{access.NamespaceOf(record), record.GetId(), record.GetOrderedPipelines(), record.GetRedisCluster(), record.GetEtcd()}
+	return Namespace{access.NamespaceOf(record), record.GetId(), access.HasConcurrentPipelines(record), record.GetRedisCluster(), record.GetEtcd()}
 }
 
 // SetDefaultNamespace sets the namespace that the caller uses if neither its user nor its token names a namespace. It

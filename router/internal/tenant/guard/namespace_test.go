@@ -18,7 +18,7 @@ import (
 // withNamespaces adds the namespaces shop and wiki to a policy, and puts its user into one.
 func withNamespaces(p *pdpb.AccessPolicy, namespace string) *pdpb.AccessPolicy {
 	p.Keyspaces = pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED
-	p.Namespaces = []*pdpb.Namespace{{Name: "shop", Id: 1}, {Name: "wiki", Id: 2, Spread: true, OrderedPipelines: true}}
+	p.Namespaces = []*pdpb.Namespace{{Name: "shop", Id: 1}, {Name: "wiki", Id: 2, Spread: true, ConcurrentPipelines: true}}
 	p.Users[0].Namespace = namespace
 	return p
 }
@@ -111,7 +111,7 @@ func TestTheNamespaceIsThatOfTheUserElseOfTheRouter(t *testing.T) {
 			_, caller := enforcing(p)
 			caller.SetDefaultNamespace(c.ofRouter)
 			n, ok := caller.Namespace()
-			if !ok || n.Name != c.want || n.OrderedPipelines != (c.want == "wiki") {
+			if !ok || n.Name != c.want || n.ConcurrentPipelines != (c.want == "wiki") {
 				t.Errorf("%+v with authentication %v: %+v, %v", c, enabled, n, ok)
 			}
 			expect(t, caller, allowed, get(string(n.Database(2).Key([]byte("r")))))

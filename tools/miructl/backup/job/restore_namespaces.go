@@ -166,7 +166,7 @@ func (r *Restore) targetNamespace(saved []*pdpb.Namespace, listed *pdpb.ListName
 	target := &pdpb.Namespace{Name: s.ToNamespace, Spread: source.GetSpread(), OrderedPipelines: source.GetOrderedPipelines(), Quota: source.GetQuota()}
 	if source != nil {
 		target.KeyspaceEvents, target.RedisCluster = source.KeyspaceEvents, source.RedisCluster
-		target.Etcd = source.Etcd
+		target.Etcd, target.ConcurrentPipelines = source.Etcd, source.ConcurrentPipelines
 	}
 	if s.present != nil {
 		target.Spread = s.present.Namespace.Spread

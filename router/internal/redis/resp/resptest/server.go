@@ -60,6 +60,9 @@ func ServeOver(t testing.TB, store resp.Store, change func(*resp.Config), kind f
 	return s, l.Addr().String()
 }
 
+// Concurrent makes the pipelines of the root concurrent.
+func Concurrent(c *resp.Config) { c.Pipelines = resp.PipelinesConcurrent }
+
 // Dial starts a server for the test, and returns a connection to it.
 func Dial(t *testing.T, store resp.Store, change func(*resp.Config)) *redistest.Conn {
 	t.Helper()
