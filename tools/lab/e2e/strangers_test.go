@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -41,14 +42,18 @@ func TestEndToEndARouterWithoutUsersRefusesOtherMachines(t *testing.T) {
 		p.start()
 		return d.Addr
 	}
-	expect := func(from *netnstest.Host, line, want string) {
+	expect := func(from *netnstest.Host, line, want string) (stdout string) {
 		t.Helper()
 		eventually(t, time.Minute, line+" to print "+want, func() bool {
 			path, args := from.Command(built(t, "miructl"), strings.Fields(line))
-			out, _ := exec.Command(path, args...).CombinedOutput()
-			t.Logf("%s: %s", line, out)
-			return strings.Contains(string(out), want)
+			cmd, stderr := exec.Command(path, args...), &strings.Builder{}
+			cmd.Stderr = stderr
+			out, _ := cmd.Output()
+			stdout = string(out)
+			t.Logf("%s: %s%s", line, stdout, stderr)
+			return strings.Contains(stdout+stderr.String(), want)
 		})
+		return stdout
 	}
 	local, public := &launch.Planner{BinDir: built(t, ""), NextPort: 7000}, plannerOn(t, server, 7400)
 	pd := start("pd", local.Driver(launch.Daemon{DataDir: filepath.Join(dir, "pd"), InitialStores: 3, Shards: 1}))
@@ -60,5 +65,19 @@ func TestEndToEndARouterWithoutUsersRefusesOtherMachines(t *testing.T) {
 
 	expect(other, "kv put greeting hello"+told, "version")
 	expect(other, "kv get greeting"+told, "hello")
+	expect(other, "kv get greeting"+guarded, "start the router with --insecure")
+
+	// The same router follows the users as they are added, enabled and disabled.
+	file, atDriver := filepath.Join(dir, "token"), " --endpoints "+pd
+	expect(server, "user add admin --role admin --no-password"+atDriver, "")
+	if err := os.WriteFile(file, []byte(expect(server, "token create admin test"+atDriver, "")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	asAdmin := " --token-file " + file
+	expect(other, "kv get greeting"+guarded+asAdmin, "hello")
+	expect(server, "auth enable"+atDriver+asAdmin, "")
+	expect(other, "kv get greeting"+guarded, "authentication required")
+	expect(other, "kv get greeting"+guarded+asAdmin, "hello")
+	expect(server, "auth disable --yes"+atDriver+asAdmin, "")
 	expect(other, "kv get greeting"+guarded, "start the router with --insecure")
 }

@@ -32,8 +32,6 @@ type Row[M any] struct {
 	// Action names the call in the audit log.
 	Action string
 	Scope  Scope
-	// Selects has no effect.
-	Selects func(M) any
 	// Prepare validates the message, and may add the prefix of Call.Keys to its keys.
 	Prepare func(Call, M) *kvpb.ErrorDetail
 	// WhileStopping admits the call even while the router stops.

@@ -36,10 +36,7 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 
 // wholeBatch selects one namespace for the writes and the reads, and checks the rights for the reads before any write runs.
 // Each of the two parts is then admitted and charged as a call of its own.
-var wholeBatch = calls.Row[*batch]{
-	Action: "batch_get", Prepare: authorizeReads, WhileStopping: true,
-	Selects: func(b *batch) any { return []any{b.writes, b.reads} },
-}
+var wholeBatch = calls.Row[*batch]{Action: "batch_get", Prepare: authorizeReads, WhileStopping: true}
 
 func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *batch) {
 	call, d := wholeBatch.Admit(ctx, h.config.Calls, b)
