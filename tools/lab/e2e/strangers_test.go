@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -44,14 +45,16 @@ func TestEndToEndARouterWithoutUsersRefusesOtherMachines(t *testing.T) {
 	}
 	expect := func(from *netnstest.Host, line, want string) (stdout string) {
 		t.Helper()
-		eventually(t, time.Minute, line+" to print "+want, func() bool {
+		eventually(t, time.Minute, line+" to print "+want, func() error {
 			path, args := from.Command(built(t, "miructl"), strings.Fields(line))
 			cmd, stderr := exec.Command(path, args...), &strings.Builder{}
 			cmd.Stderr = stderr
 			out, _ := cmd.Output()
 			stdout = string(out)
-			t.Logf("%s: %s%s", line, stdout, stderr)
-			return strings.Contains(stdout+stderr.String(), want)
+			if printed := stdout + stderr.String(); !strings.Contains(printed, want) {
+				return errors.New(printed)
+			}
+			return nil
 		})
 		return stdout
 	}
