@@ -13,9 +13,11 @@ import (
 
 // batchResponse has one answer per operation, in their order.
 type batchResponse struct {
-	// Applied is false if the batch was atomic and has been rolled back.
-	Applied bool  `json:"applied"`
-	Answers []any `json:"answers"`
+	// Applied is false if a write has failed, or if the batch was atomic and has been rolled back.
+	Applied bool `json:"applied"`
+	// Error is set if a write has failed in a batch that is not atomic.
+	Error   *failure `json:"error,omitempty"`
+	Answers []any    `json:"answers"`
 
 	bytes int // the size of the values that were read or replaced
 }
@@ -61,7 +63,10 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 		defer release()
 	}
 	status := http.StatusOK
-	if !response.Applied {
+	switch {
+	case response.Error != nil:
+		status = http.StatusUnprocessableEntity // the status of the write's own error would invite a retry of all
+	case !response.Applied:
 		status = http.StatusPreconditionFailed
 	}
 	replyValues(w, status, response, response.bytes)
@@ -170,6 +175,9 @@ func (b *batch) execute(ctx context.Context, kv KV) (batchResponse, error) {
 		all.bytes = wrote.SizeVT()
 		for i, a := range wrote.Answers {
 			all.Answers[b.writesAt[i]] = writeOf(a)
+			if d := a.GetError(); d != nil && !b.atomic && all.Error == nil {
+				all.Applied, all.Error = false, b.failureOfWrite(b.writesAt[i], d)
+			}
 		}
 	}
 	if len(b.reads) > 0 {
@@ -187,6 +195,20 @@ func (b *batch) execute(ctx context.Context, kv KV) (batchResponse, error) {
 		}
 	}
 	return all, nil
+}
+
+// failureOfWrite returns the error of a whole batch in which the operation at a position has failed. Beside other
+// writes it is no refusal, which would say that nothing was written.
+func (b *batch) failureOfWrite(position int, d *kvpb.ErrorDetail) *failure {
+	f := failureOf(d)
+	if len(b.writes) == 1 {
+		return &f
+	}
+	f.Message = fmt.Sprintf("operation %d has failed, and the answers say which others took effect: %s", position, d.Message)
+	if d.Kind == kvpb.Kind_KIND_REFUSED {
+		f.Kind = kvpb.Kind_KIND_UNKNOWN.Word()
+	}
+	return &f
 }
 
 // withhold shrinks a response that does not fit the memory budget. Each read gets the error d instead of its value.

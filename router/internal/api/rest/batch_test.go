@@ -29,7 +29,9 @@ func TestBatch(t *testing.T) {
 		{"op":"put","key_base64":"/w==","value_base64":"/v8="},
 		{"op":"get","key_base64":"/w=="},
 		{"op":"delete","key":"gone"}
-	]}`).want(t, http.StatusOK).says(t, `{"applied":true,"answers":[
+	]}`).want(t, http.StatusUnprocessableEntity).says(t, `{"applied":false,"error":{"kind":"unknown","reason":"NOT_AN_INTEGER",
+		"message":"operation 4 has failed, and the answers say which others took effect: the value is not a decimal integer of 64 bits",
+		"shard":1},"answers":[
 		{"found":true,"value":"5","version":"281474976710659","expires":"2027-01-15T08:00:05Z"},
 		{"applied":true,"version":"281474976710658","expires":"2027-01-15T08:00:05Z"},
 		{"applied":false,"previous":{"key":"a","value":"1","version":"281474976710658","expires":"2027-01-15T08:00:05Z"}},

@@ -104,3 +104,18 @@ func TestACollectionIsReadFromAnOffsetUpToALimit(t *testing.T) {
 		}
 	})
 }
+
+func TestATransactionThatGetsALongStringWritesNothing(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 2, router.Config{})
+		long := client.Piece{Type: client.TypeBitmap, Elements: []client.Element{{[]byte("5000000"), nil}}, Last: true}
+		livetest.MustLoad(t, h.Client(t, client.Options{}), "k", long)
+		status, body := h.HTTP(t, http.MethodPost, "/v1/txn", `{"then":[{"op":"get","key":"k"},{"op":"delete","key":"k"}]}`)
+		if status != http.StatusRequestEntityTooLarge {
+			t.Errorf("the transaction has the status %d: %s", status, body)
+		}
+		if status, _ := h.HTTP(t, http.MethodHead, "/v1/kv/k", ""); status != http.StatusOK {
+			t.Errorf("the key then has the status %d", status)
+		}
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/redislimit"
@@ -28,6 +29,9 @@ func (h *handler) txn(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) executeTxn(ctx context.Context, w http.ResponseWriter, txn *kvpb.TxnRequest) {
+	// A get of a long string must stop the writes, which might otherwise delete what the caller has not received.
+	isWrite := func(op *kvpb.TxnOp) bool { return op.GetWrite() != nil }
+	txn.StopAtLimit = slices.ContainsFunc(txn.ThenOps, isWrite) || slices.ContainsFunc(txn.ElseOps, isWrite)
 	response, err := h.config.KV.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}})
 	if err != nil {
 		refuse(w, detailOf(err))
