@@ -44,9 +44,6 @@ type Range struct {
 	Cut []byte
 }
 
-// needsValues reports whether the caller would take a record without a value for an empty string.
-func (r Range) needsValues() bool { return !r.KeysOnly && !r.WithTypes && !r.WithPieces }
-
 // Scan yields the records of all shards in key order. They show one state, which has every write that was acknowledged
 // before the loop began, and never a part of a transaction. A collection ends the scan, unless [Range.WithTypes] is set.
 //
@@ -88,9 +85,9 @@ func (c *Client) scan(ctx context.Context, r Range, open openScan) iter.Seq2[Rec
 		span := startSpan(ctx, "scan")
 		defer span.end()
 		ctx := span.outgoing(ctx)
-		s := &scan{watchdog: c.watchdog(), open: open, needsValues: r.needsValues(), request: &kvpb.ScanRequest{
+		s := &scan{watchdog: c.watchdog(), open: open, request: &kvpb.ScanRequest{
 			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
-			WithTypes: true, WithPieces: r.WithPieces, WithSizes: r.WithSizes,
+			WithTypes: r.WithTypes || r.WithPieces, WithPieces: r.WithPieces, WithSizes: r.WithSizes,
 			Loose: r.Loose,
 		}}
 		if r.StaleBy > 0 {
@@ -124,10 +121,9 @@ func (c *Client) scan(ctx context.Context, r Range, open openScan) iter.Seq2[Rec
 type scan struct {
 	*watchdog
 
-	request     *kvpb.ScanRequest
-	open        openScan
-	needsValues bool
-	yielded     uint64
+	request *kvpb.ScanRequest
+	open    openScan
+	yielded uint64
 }
 
 // run reads records from one router until the scan is complete, an error occurs, or the callback returns false.
@@ -148,10 +144,6 @@ func (s *scan) run(ctx context.Context, router kvpb.KVClient, yield func(Record,
 			s.request.State = message.State
 		}
 		for _, r := range message.Records {
-			if s.needsValues && Type(r.Type) != TypeString {
-				yield(Record{}, noValue(recordOf(r)))
-				return nil
-			}
 			done := s.skipPast(r.Key)
 			if !yield(withPiece(recordOf(r)), nil) || done {
 				return nil

@@ -126,7 +126,7 @@ func (s *txScan) merge(stored Record) error {
 	if err := s.advance(key, stored.Version); err != nil {
 		return err
 	}
-	if stored.Type != TypeString && s.request.needsValues() {
+	if stored.Type != TypeString && !s.request.WithTypes && !s.request.WithPieces && !s.request.KeysOnly {
 		return s.tx.fail(noValue(stored))
 	}
 	return s.emit(stored)

@@ -78,8 +78,12 @@ func NoValue(of kvpb.ValueType) *kvpb.ErrorDetail {
 // get the error (C23).
 func ScanMetCollection(key []byte, t collection.Type) *kvpb.ErrorDetail {
 	d := WrongType()
-	d.Message = fmt.Sprintf("the scan has reached the key %.64q, which holds a %v and so has no value: "+
-		"scan with with_types or keys_only, or upgrade the program that scans", key, t)
+	holds := fmt.Sprintf("a %v and so has no value", t)
+	if t == collection.Bitmap {
+		holds = "a string of over 4 MiB, which only a get reads"
+	}
+	d.Message = fmt.Sprintf("the scan has reached the key %.64q, which holds %s: "+
+		"scan with with_types and check each record's type, or with keys_only", key, holds)
 	return d
 }
 

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -97,6 +98,13 @@ func TestEndToEndLongStringsAreImportedWatchedLimitedAndEvicted(t *testing.T) {
 	defer kv.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
+	if got, _, err := kv.Get(ctx, []byte("k")); err != nil || string(got.Value) != value || got.Type != client.TypeString {
+		t.Errorf("Get returns %d bytes of the type %v: %v", len(got.Value), got.Type, err)
+	}
+	if got := c.ctl("kv", "get", "k", "--raw"); got != value {
+		t.Errorf("kv get --raw prints %d bytes", len(got))
+	}
+	readsOneVersion(t, kv, root, len(value))
 	events, err := kv.StartWatch(ctx, client.Watch{Key: []byte("k"), WithTypes: true})
 	commits, errOfCommits := kv.WatchCommits(ctx, client.Watch{Key: []byte("k"), WithTypes: true})
 	if err != nil || errOfCommits != nil {
@@ -291,4 +299,33 @@ func moveLongStrings(t *testing.T, c *redis.Client, round uint64, disturb func()
 	slices.Sort(small)
 	t.Logf("round %d: a small SET and GET took %v in the median, and at most %v", round, small[len(small)/2], small[len(small)-1])
 	return sums
+}
+
+// readsOneVersion gets a long string while another client replaces it.
+func readsOneVersion(t *testing.T, kv *client.Client, writer *redistest.Conn, length int) {
+	t.Helper()
+	writer.Do("set", "busy", strings.Repeat("a", length))
+	written := make(chan struct{})
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		for last := false; !last; {
+			select {
+			case <-written:
+				last = true
+			default:
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			got, _, err := kv.Get(ctx, []byte("busy"))
+			cancel()
+			if err != nil || len(got.Value) != length || bytes.Count(got.Value, got.Value[:1]) != length {
+				t.Errorf("Get returns %d bytes that are not one version: %v", len(got.Value), err)
+				return
+			}
+		}
+	})
+	defer reader.Wait()
+	defer close(written)
+	for _, letter := range "bcdef" {
+		writer.Do("set", "busy", strings.Repeat(string(letter), length))
+	}
 }

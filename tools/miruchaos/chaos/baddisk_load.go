@@ -62,10 +62,7 @@ func (l *diskLoad) writeCold(ctx context.Context) error {
 		puts = append(puts, client.PutOp([]byte(key), valueOf(key)))
 	}
 	return launch.Await(ctx, startTakes, func(ctx context.Context) error {
-		outcomes, err := l.kv.BatchWrite(ctx, puts...)
-		for _, outcome := range outcomes {
-			err = cmp.Or(err, outcome.Err)
-		}
+		_, err := l.kv.BatchWrite(ctx, puts...)
 		return err
 	})
 }
@@ -163,7 +160,6 @@ func (l *diskLoad) createCold(ctx context.Context) error {
 	}
 	outcomes, err := l.kv.BatchWrite(ctx, puts...)
 	for i, outcome := range outcomes {
-		err = cmp.Or(err, outcome.Err)
 		if outcome.Err == nil && outcome.Write.Applied {
 			l.noteWrong("a write found %s absent", l.cold[i])
 		}

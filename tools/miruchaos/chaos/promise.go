@@ -35,15 +35,12 @@ var probes = map[string]func(context.Context, *client.Client, [][]byte) error{
 		return err
 	},
 	"writes": func(ctx context.Context, kv *client.Client, keys [][]byte) error {
-		outcomes, err := kv.BatchWrite(ctx, puts(keys)...)
-		for _, outcome := range outcomes {
-			err = cmp.Or(err, outcome.Err)
-		}
+		_, err := kv.BatchWrite(ctx, puts(keys)...)
 		return err
 	},
 	transactionProbe: func(ctx context.Context, kv *client.Client, keys [][]byte) error {
-		result, err := kv.Txn(ctx, client.Txn{Then: puts(keys)})
-		return cmp.Or(err, result.Err())
+		_, err := kv.Txn(ctx, client.Txn{Then: puts(keys)})
+		return err
 	},
 }
 

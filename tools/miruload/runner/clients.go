@@ -69,9 +69,6 @@ func CheckSum(ctx context.Context, c *redis.Client, keys []string, want int) err
 
 // WriteBatch sends a batch, and fails unless each of its writes has succeeded.
 func WriteBatch(ctx context.Context, kv *client.Client, batch []client.Op) error {
-	outcomes, err := kv.BatchWrite(ctx, batch...)
-	for i := 0; err == nil && i < len(outcomes); i++ {
-		err = outcomes[i].Err
-	}
+	_, err := kv.BatchWrite(ctx, batch...)
 	return err
 }

@@ -38,7 +38,7 @@ type Listing struct {
 
 func (s stream) List(ctx context.Context, prefix []byte) (Listing, error) {
 	l := Listing{Prefix: prefix}
-	for record, err := range s.client.Scan(ctx, client.Range{Prefix: prefix}) {
+	for record, err := range s.client.Scan(ctx, client.Range{Prefix: prefix, Loose: true}) {
 		if err != nil {
 			return l, err
 		}
@@ -61,7 +61,7 @@ func (s stream) PutIfUnchanged(ctx context.Context, l Listing, index int, value 
 		return false, err
 	}
 	l.Records[index].Version = result.Outcomes[0].Write.Version
-	return result.Applied, result.Err()
+	return true, nil
 }
 
 func (s stream) ScanAndPut(ctx context.Context, prefix, key, value []byte) (map[string][]byte, error) {

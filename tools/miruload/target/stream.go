@@ -12,6 +12,7 @@ import (
 // stream is a KV that uses Miruvor's Go client, which batches concurrent calls into shared messages.
 type stream struct {
 	client *client.Client
+	scans  *scanMode
 	end    []byte // where scans end
 }
 
@@ -29,7 +30,7 @@ func openStream(ctx context.Context, o Options) (KV, error) {
 			return nil, err
 		}
 	}
-	return stream{client: c, end: prefixEnd(o.Prefix)}, nil
+	return stream{client: c, scans: new(scanMode), end: prefixEnd(o.Prefix)}, nil
 }
 
 func (s stream) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
@@ -42,14 +43,16 @@ func (s stream) Put(ctx context.Context, key, value []byte) error {
 	return err
 }
 
-func (s stream) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
-	for _, err := range s.client.Scan(ctx, client.Range{Start: start, End: s.end, Limit: uint64(limit)}) {
-		if err != nil {
-			return records, err
+func (s stream) Scan(ctx context.Context, start []byte, limit int) (int, error) {
+	return s.scans.run(s, func(withTypes bool) (records int, _ error) {
+		for _, err := range s.client.Scan(ctx, client.Range{Start: start, End: s.end, Limit: uint64(limit), WithTypes: withTypes}) {
+			if err != nil {
+				return records, err
+			}
+			records++
 		}
-		records++
-	}
-	return records, nil
+		return records, nil
+	})
 }
 
 func (s stream) Explain(err error) Failure {

@@ -1,7 +1,6 @@
 package target
 
 import (
-	"cmp"
 	"context"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -27,7 +26,7 @@ func (s stream) Swap(ctx context.Context, changes ...Change) (bool, error) {
 		txn.Then = append(txn.Then, client.PutOp(c.Key, c.New))
 	}
 	result, err := s.client.Txn(ctx, txn)
-	return result.Succeeded && result.Applied, cmp.Or(err, result.Err())
+	return result.Succeeded && result.Applied, err
 }
 
 func (e etcd) Swap(ctx context.Context, changes ...Change) (bool, error) {

@@ -157,14 +157,17 @@ func TestAScanListsCollectionsWithTheirType(t *testing.T) {
 		}
 		livetest.MustLoad(t, c, "d", livetest.HashPiece(0, 1, true))
 		for want, r := range map[string]client.Range{
-			"e=v d=<hash> c=v b=v a=v ": {Reverse: true},
+			"e=v d=<hash> c=v b=v a=v ": {Reverse: true, WithTypes: true},
 			"a=v b=v c=v ":              {Limit: 3},
-			"a=v b=v c=v d=<hash> e=v ": {},
+			"a=v b=v c=v d=<hash> e=v ": {WithTypes: true},
+			"a=v b=v c=v wrong type":    {},
 			"a= b= c= d=<hash> e= ":     {KeysOnly: true},
 		} {
 			got := ""
 			for record, err := range c.Scan(t.Context(), r) {
 				switch {
+				case errors.Is(err, client.ErrWrongType):
+					got += "wrong type"
 				case err != nil:
 					t.Fatal(err)
 				case record.Type != client.TypeString:
@@ -199,12 +202,17 @@ func TestGetsOfACollectionFailAloneOrShowItsType(t *testing.T) {
 			if got := c.BatchGet(t.Context(), both, append(options, client.WithTypes())...); !got[1].Found || got[1].Record.Type != client.TypeHash {
 				t.Errorf("with types: %+v", got)
 			}
-			if got := selected.BatchGet(t.Context(), both, options...); !got[1].Found || got[1].Record.Type != client.TypeHash {
+			if got := selected.BatchGet(t.Context(), both, options...); !errors.Is(got[1].Err, client.ErrWrongType) {
 				t.Errorf("with a selection: %+v", got)
 			}
 			got, err := h.KV.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: both, OneMoment: options != nil})
 			if err != nil || !got.Answers[0].GetValue().GetFound() || !got.Answers[1].GetError().GetWrongType() {
 				t.Errorf("by gRPC: %v, %v", got, err)
+			}
+		}
+		for e, err := range c.Watch(t.Context(), client.Watch{Key: both[1], WithState: true}) {
+			if e.Kind != client.EventReset && !errors.Is(err, client.ErrWrongType) {
+				t.Fatalf("a watch without types goes on: %v", err)
 			}
 		}
 		empty := client.Txn{If: []client.Comparison{client.Compare(both[0], client.IfPresent()), client.Compare(both[1], client.IfValue(nil))}}
