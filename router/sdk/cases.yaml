@@ -19,6 +19,7 @@
 # "in" names the transaction or snapshot in which a call runs. list returns a whole scan, or leaves its loop after
 # count records. The function of transact runs ops. Its first count runs then apply meddle outside the transaction,
 # and with "raise" they throw. seats runs count transactions that each add a key if the prefix has fewer than limit.
+# move is a transaction that gives the values of the prefix to the key, deletes the originals, and checks no type.
 # tallies runs count transactions that each read and add a key of their own under the prefix, and increment the key.
 #
 # "as" names a call of a transaction that the driver makes without waiting for it, until "call: result" with "of".
@@ -55,7 +56,7 @@
     - call: batch_write
       ops: [{call: put, key: "@k", value: c, when: version 0}, {call: put, key: "@other", value: c}]
       want: {outcomes: [{applied: false}, {applied: true}]}
-    - {call: txn, success: [{call: delete, key: "@other"}, {call: delete, key: "@k", when: version 0}], want: {succeeded: true, applied: false}}
+    - {call: txn, success: [{call: delete, key: "@other"}, {call: delete, key: "@k", when: version 0}], want: {error: refused INVALID_ARGUMENT, unmet: true}}
     - {call: batch_get, keys: ["@k", "@other"], want: {values: [b, c]}}
 
 - name: TTLs
@@ -95,7 +96,7 @@
       want: {succeeded: false, outcomes: [{value: "5"}]}
     - call: txn
       success: [{call: delete, key: "@b"}, {call: put, key: "@a", value: y, when: absent}]
-      want: {succeeded: true, applied: false}
+      want: {error: refused INVALID_ARGUMENT, unmet: true}
     - call: txn
       success: [{call: delete, key: "@b"}, {call: increment, key: "@a", delta: "1"}]
       want: {error: refused NOT_AN_INTEGER}
@@ -238,11 +239,22 @@
     - {call: scan, from: "@001", to: "@003"}
     - {call: next, count: 3, want: {items: ["@001", "@002"]}}
 
-- name: a scan outlasts a split and a broken connection
+- name: a scan keeps its state on another router
   steps:
     - {do: fill, count: 200, size: 40000}
     - {fault: pause-streams}
-    - {call: scan, prefix: "@", limit: 190}
+    - {call: scan, prefix: "@"}
+    - {call: next, count: 1}
+    - {call: batch_write, ops: [{call: delete, key: "@198"}, {call: delete, key: "@199"}], by: go}
+    - {fault: cut}
+    - {call: next, count: 201}
+    - {do: seen, count: 200}
+
+- name: a loose scan outlasts a split and a broken connection
+  steps:
+    - {do: fill, count: 200, size: 40000}
+    - {fault: pause-streams}
+    - {call: scan, prefix: "@", limit: 190, loose: true}
     - {call: next, count: 1}
     - {do: split}
     - {fault: cut}
@@ -507,6 +519,37 @@
     - {call: watch, key: "@s", with_state: true}
     - {call: next, count: 3, want: {items: [reset, put @s <set>, ready]}}
     - {call: try_lock, key: "@h", want: {held: false}}
+
+- name: a long string is read whole, and never passes for an empty one
+  everywhere: true
+  steps:
+    - {call: load, key: "@tmp/x", type: bitmap, elements: [["5000000", ""]], size: 4999000, by: go}
+    - {call: get, key: "@tmp/x", want: &whole {found: true, length: 5000000, checksum: "3030147009"}}
+    - {call: move, prefix: "@tmp/", key: "@done", want: {error: refused INVALID_ARGUMENT}}
+    - {call: txn, success: [{call: get, key: "@tmp/x"}, {call: delete, key: "@tmp/x"}, {call: put, key: "@done", value: v}], want: {error: refused TOO_LARGE}}
+    - {call: txn, success: [{call: get, key: "@tmp/x"}], want: {error: refused TOO_LARGE}}
+    - {call: get, key: "@done", want: {found: false}}
+    - {call: batch_get, keys: ["@tmp/x", "@done"], one_moment: true, want: {values: [<bitmap>, null]}}
+    - {call: put, key: "@tmp/x", value: v, when: absent, want: {applied: false, previous: <bitmap>}}
+    - {call: list, prefix: "@tmp/", want: {records: ["@tmp/x=<bitmap>"]}}
+    - {call: watch, key: "@tmp/x", with_state: true}
+    - {call: next, count: 3, want: {items: [reset, put @tmp/x <bitmap>, ready]}}
+    - {call: begin, in: t}
+    - {call: get, in: t, key: "@tmp/x", want: *whole}
+    - {call: snapshot, in: s, prefix: "@"}
+    - {call: put, key: "@tmp/x", value: short}
+    - {call: get, in: s, key: "@tmp/x", want: *whole}
+    - {call: close, in: s}
+    - {call: put, in: t, key: "@done", value: v}
+    - {call: commit, in: t, want: {error: refused BUSY, conflict: true}}
+
+- name: a transaction does not move a collection as an empty string
+  steps:
+    - {call: load, key: "@tmp/h", type: hash, elements: [[f, v]], by: go}
+    - {call: move, prefix: "@tmp/", key: "@done", want: {error: refused INVALID_ARGUMENT}}
+    - {call: txn, success: [{call: get, key: "@tmp/h"}], want: {error: refused INVALID_ARGUMENT}}
+    - {call: txn, success: [{call: get, key: "@tmp/h"}, {call: put, key: "@seen", value: v}], want: {error: (unknown|other) INVALID_ARGUMENT}}
+    - {call: batch_get, keys: ["@tmp/h", "@done", "@seen"], want: {values: [<hash>, null, v]}}
 
 - name: a large collection is read whole or in pieces
   steps:

@@ -105,6 +105,7 @@ type sdkStep struct {
 	Type     string     `json:"type,omitempty"` // of a collection
 	Elements [][]string `json:"elements,omitempty"`
 
+	Loose       bool   `json:"loose,omitempty"`
 	Prefix      string `json:"prefix,omitempty"`
 	From        string `json:"from,omitempty"`
 	To          string `json:"to,omitempty"`

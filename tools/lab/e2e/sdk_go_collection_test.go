@@ -16,7 +16,7 @@ func describeValue(r client.Record) string {
 	return string(r.Value)
 }
 
-// load stores the elements of a step, or else count numbers. Only the Go client can.
+// load stores the elements of a step, and then count numbers, or the pages of size bytes. Only the Go client can.
 func (d *goDriver) load(ctx context.Context, s sdkStep) error {
 	var elements []client.Element
 	for _, words := range s.Elements {
@@ -29,7 +29,10 @@ func (d *goDriver) load(ctx context.Context, s sdkStep) error {
 	for i := range s.Count {
 		elements = append(elements, client.Element{fmt.Append(nil, i)})
 	}
-	piece := client.Piece{Type: client.Type(slices.Index([]string{"", "hash", "set", "zset", "list", "stream"}, s.Type))}
+	for at := 0; at < s.Size; at += 1024 { // the pages of a long string
+		elements = append(elements, client.Element{fmt.Append(nil, at), fmt.Append(nil, "page ", at)})
+	}
+	piece := client.Piece{Type: client.Type(slices.Index([]string{"", "hash", "set", "zset", "list", "stream", "bitmap"}, s.Type))}
 	for some := range slices.Chunk(elements, 2048) {
 		piece.Elements, piece.Last = some, int(piece.Offset)+len(some) == len(elements)
 		if _, err := d.kv.Load(ctx, []byte(s.Key), piece); err != nil {

@@ -14,7 +14,22 @@ import (
 func (s sdkStep) keyRange() client.Range {
 	return client.Range{
 		Prefix: []byte(s.Prefix), Start: []byte(s.From), End: []byte(s.To), After: []byte(s.After), Limit: s.Limit, Reverse: s.Reverse, KeysOnly: s.KeysOnly,
+		Loose: s.Loose, WithTypes: true,
 	}
+}
+
+// move gives the values of a prefix to another key, and checks no type.
+func (d *goDriver) move(ctx context.Context, s sdkStep) error {
+	return d.kv.Transact(ctx, func(tx *client.Tx) error {
+		for record, err := range tx.Scan(client.Range{Prefix: []byte(s.Prefix)}) {
+			if err != nil {
+				return err
+			}
+			tx.Put([]byte(s.Key), record.Value)
+			tx.Delete(record.Key)
+		}
+		return nil
+	})
 }
 
 func (d *goDriver) list(scan iter.Seq2[client.Record, error], s sdkStep) (sdkResult, error) {

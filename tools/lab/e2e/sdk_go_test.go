@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"iter"
 	"slices"
 	"strconv"
@@ -78,6 +79,8 @@ func (d *goDriver) run(ctx context.Context, s sdkStep) (sdkResult, error) {
 		return sdkResult{"size": size}, err
 	case "transact":
 		return d.transact(ctx, s)
+	case "move":
+		return nil, d.move(ctx, s)
 	case "seats":
 		return d.seats(ctx, s)
 	case "tallies":
@@ -108,6 +111,9 @@ func (d *goDriver) run(ctx context.Context, s sdkStep) (sdkResult, error) {
 		var results []sdkResult
 		for _, o := range outcomes {
 			results = append(results, outcomeResult(o.Write, o.Err))
+		}
+		if errors.Is(err, client.ErrPartial) {
+			err = nil
 		}
 		return sdkResult{"outcomes": results}, err
 	case "txn":
@@ -203,14 +209,14 @@ func goOps(steps []sdkStep) (ops []client.Op) {
 func recordResult(r client.Record, found bool) sdkResult {
 	return sdkResult{
 		"found": found, "value": string(r.Value[:min(len(r.Value), 100)]), "length": len(r.Value),
-		"version": fmt.Sprint(r.Version), "expires": !r.Expiry.IsZero(),
+		"version": fmt.Sprint(r.Version), "expires": !r.Expiry.IsZero(), "checksum": fmt.Sprint(crc32.ChecksumIEEE(r.Value)),
 	}
 }
 
 func writeResult(w client.Write) sdkResult {
 	result := sdkResult{"applied": w.Applied, "version": fmt.Sprint(w.Version), "existed": w.Existed, "sum": fmt.Sprint(w.Sum)}
 	if w.Previous != nil {
-		result["previous"] = string(w.Previous.Value)
+		result["previous"] = describeValue(*w.Previous)
 		result["previous_key"] = string(w.Previous.Key)
 	}
 	return result
@@ -266,14 +272,8 @@ func (d *goDriver) comparisons(s sdkStep) (all []client.Comparison) {
 
 func (d *goDriver) txn(ctx context.Context, s sdkStep) (sdkResult, error) {
 	got, err := d.kv.Txn(ctx, client.Txn{If: d.comparisons(s), Then: goOps(s.Success), Else: goOps(s.Failure)})
-	if !errors.Is(got.Err(), client.ErrConditionFailed) { // the cases expect that as "applied: false"
-		err = cmp.Or(err, got.Err())
-	}
 	var results []sdkResult
 	for _, o := range got.Outcomes {
-		if got.Applied {
-			err = cmp.Or(err, o.Err)
-		}
 		result := writeResult(o.Write)
 		if o.Found {
 			result = recordResult(o.Record, true)
@@ -345,7 +345,7 @@ func (d *goDriver) open(s sdkStep, watch client.Watch) (err error) {
 }
 
 func (d *goDriver) watch(ctx context.Context, s sdkStep, w client.Watch) (_ iter.Seq2[string, error], err error) {
-	w.WithState, w.ReportOutages = s.WithState, s.Outages
+	w.WithState, w.ReportOutages, w.WithTypes = s.WithState, s.Outages, true
 	if s.Token != "" {
 		w.ResumeToken, _ = hex.DecodeString(s.Token)
 	}

@@ -2,7 +2,15 @@
 
 import { Alarm, type Cluster, pause, Retries } from "./cluster.js";
 import { type EncodedComparison, encodeComparison } from "./compare.js";
-import { FaultError, fromDetail, incrementFailure, isRetried, own, RefusedError } from "./errors.js";
+import {
+  ConditionFailedError,
+  FaultError,
+  fromDetail,
+  incrementFailure,
+  isRetried,
+  own,
+  RefusedError,
+} from "./errors.js";
 import type * as pb from "./kv_pb.js";
 import { encodeStale, encodeTxnOp, encodeWrite, type Get, type Txn, toBytes, type Write } from "./ops.js";
 import {
@@ -88,14 +96,21 @@ export async function txn(cluster: Cluster, t: Txn, deadline: number): Promise<T
     compare: t.compare?.map(encodeComparison),
     thenOps: success.map(encodeTxnOp),
     elseOps: failure.map(encodeTxnOp),
+    // A get of a long string must stop the writes, which might otherwise delete what the caller has not received.
+    stopAtLimit: writes,
   };
   const answer = await cluster.call("txn", { case: "txn", value }, writes, deadline);
   if (answer.case !== "txn") throw mismatch();
   const { succeeded, applied, answers, failedOp } = answer.value;
-  const outcomes = (succeeded ? success : failure).map((op, i) => decodeTxnAnswer(op, answers[i]?.is));
-  const refusal = !applied && outcomes[failedOp]?.error;
-  if (refusal) throw refusal;
-  return { succeeded, applied, outcomes };
+  const branch = succeeded ? success : failure;
+  const outcomes = branch.map((op, i) => decodeTxnAnswer(op, answers[i]?.is));
+  if (!applied && branch.length > 0) {
+    const cause = `the condition of operation ${failedOp} does not hold, or it sets the expiry of a missing key`;
+    throw outcomes[failedOp]?.error ?? new ConditionFailedError("INVALID_ARGUMENT", `${cause}; nothing was written`);
+  }
+  const error = outcomes.find((outcome) => outcome.error)?.error;
+  if (error) throw branch.some(({ op }) => op !== "get") ? new BatchError(error, outcomes) : error;
+  return { succeeded, applied: true, outcomes };
 }
 
 function decodeTxnAnswer(op: Get | Write, answer: pb.TxnAnswer["is"] | undefined): Outcome {

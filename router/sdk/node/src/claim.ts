@@ -8,7 +8,7 @@ import type { Cluster } from "./cluster.js";
 import { ClaimLostError, closedError, type MiruvorError, mayPass, own, RefusedError } from "./errors.js";
 import * as limits from "./limits.js";
 import { type Comparison, type Condition, positive } from "./ops.js";
-import type { KeyValue, Outcome } from "./results.js";
+import { hasValue, type KeyValue, type Outcome } from "./results.js";
 import { detached } from "./tracing.js";
 import { Watch, type WatchEvent } from "./watch.js";
 
@@ -134,7 +134,7 @@ export class Contender {
   async #attempt(): Promise<Claim | undefined> {
     let sent = startStopwatch();
     let put = await this.#put("absent");
-    if (!put.applied && put.previous?.value.equals(this.owner)) {
+    if (!put.applied && put.previous && hasValue(put.previous) && put.previous.value.equals(this.owner)) {
       // An earlier attempt has created the key, at a time that is not known.
       this.#uncertain = true;
       sent = startStopwatch();

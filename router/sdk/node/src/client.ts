@@ -3,6 +3,7 @@ import { type Claim, type ClaimOptions, Contender, type Leader, leaderOf, leader
 import { Cluster, type Options } from "./cluster.js";
 import { type Collection, pieces, whole } from "./collection.js";
 import * as limits from "./limits.js";
+import { get } from "./longstring.js";
 import {
   type Bytes,
   type CallOptions,
@@ -56,10 +57,13 @@ export class Client {
     this.close();
   }
 
-  /** Reads a key. It sees every acknowledged write, unless staleMs lets a replica of that age answer. */
+  /**
+   * Reads a key. It sees every acknowledged write, unless staleMs lets a replica of that age answer. It reads a string
+   * of over 4 MiB in pieces of one version, and starts over if the key is written meanwhile.
+   */
   async get(key: Bytes, options: CallOptions & { staleMs?: number } = {}): Promise<KeyValue | undefined> {
     checkOptions("get", options);
-    return calls.get(this.#cluster, toBytes(key), this.#deadline(options), { staleMs: options.staleMs });
+    return get(this.#cluster, toBytes(key), this.#deadline(options), { staleMs: options.staleMs });
   }
 
   /** Writes a key. */
@@ -101,7 +105,7 @@ export class Client {
     const records = [];
     for (let first = 0; first < encoded.length; first += limits.batchGetWidth) {
       const some = encoded.slice(first, first + limits.batchGetWidth);
-      const reads = some.map((key) => calls.get(this.#cluster, key, deadline, { withTypes: true }));
+      const reads = some.map((key) => get(this.#cluster, key, deadline, { withTypes: true }));
       records.push(...(await Promise.all(reads)));
     }
     return records;
@@ -130,7 +134,10 @@ export class Client {
     return calls.batch(this.#cluster, ops, this.#deadline(options));
   }
 
-  /** Compares, reads and writes any keys in one atomic step. */
+  /**
+   * Compares, reads and writes any keys in one atomic step. If a write rolls the branch back, it throws that write's
+   * RefusedError, or ConditionFailedError. If a get fails although the writes took effect, it throws BatchError.
+   */
   async txn(txn: Txn, options: CallOptions = {}): Promise<TxnResult> {
     checkOptions("txn", options);
     checkTxn(txn);
@@ -164,15 +171,15 @@ export class Client {
   }
 
   /**
-   * Yields records in key order. A key that exists throughout comes exactly once. But the records are not of one
-   * moment: for that, scan a snapshot or in a transaction.
+   * Yields records in key order. They show one state, with no part of a transaction. If that state is lost, because a
+   * store fails or an hour has passed, it throws a RefusedError with CUT_LOST: see the option loose.
    */
   scan(options: ScanOptions = {}): AsyncGenerator<KeyValue, void> {
     return scan(this.#cluster, options);
   }
 
   /** Counts the records that scan would yield. It reads all their keys. */
-  async count(options: KeyRange & { signal?: AbortSignal } = {}): Promise<number> {
+  async count(options: KeyRange & { loose?: boolean; signal?: AbortSignal } = {}): Promise<number> {
     checkOptions("count", options);
     return count(pages(this.#cluster, { ...options, keysOnly: true }));
   }

@@ -100,20 +100,24 @@ export async function whole(
   }
 }
 
-/** Yields one piece at a time, all of one version. */
+/** Yields one piece at a time, all of one version. Without a deadline, each has the timeout. */
 export async function* pieces(
   cluster: Cluster,
   key: Buffer,
   signal?: AbortSignal,
   snapshot?: Uint8Array,
+  deadline?: number,
 ): AsyncGenerator<Collection, void> {
   const request = create(pb.DumpRequestSchema, { key, cutToken: snapshot });
   for (let firstVersion = 0n; ;) {
     const encoded = toBinary(pb.DumpRequestSchema, request);
-    const response = await calls.unary(cluster, "dump", "Dump", encoded, cluster.deadline(), signal);
+    const response = await calls.unary(cluster, "dump", "Dump", encoded, deadline ?? cluster.deadline(), signal);
     const { piece, version, expiryMs } = fromBinary(pb.DumpResponseSchema, response);
     if (firstVersion && version !== firstVersion) {
-      throw new RefusedError("BUSY", "the key was written between two of its pieces: read it again");
+      throw new RefusedError(
+        "BUSY",
+        "the key was written between two of its pieces: read it again, or from a snapshot",
+      );
     }
     if (!piece) return;
     const elements = piece.elements.map(({ words }) => words.map((word) => Buffer.from(word)));

@@ -45,7 +45,7 @@ export class RefusedError extends MiruvorError {
 export class ConflictError extends RefusedError {}
 
 /**
- * A condition that a transaction requires does not hold, so it wrote nothing.
+ * A condition that a transaction requires, or that of a write in txn, does not hold, so it wrote nothing.
  *
  * It is not temporary. Test the class, because other errors share its reason, INVALID_ARGUMENT.
  */

@@ -1,6 +1,6 @@
 // Checks the names of options, which JavaScript does not, and TypeScript does only in object literals.
 //
-// An unknown option that asks for a condition, a range, a TTL or TLS is an error, because the call would give
+// An unknown option that asks for a condition, a range, a TTL, one state, the previous record or TLS is an error, because the call would give
 // a wrong result without it. Any other gets one warning, because a program may pass an object with fields of
 // its own. The words of the name tell them apart; the lists have those that Redis, etcd and similar clients use.
 
@@ -28,6 +28,9 @@ const range = topic(
 );
 const severalKeys = topic("a range", "prefix range end match pattern recursive");
 const ttl = topic("a TTL", "ttl ttlms ex px exat pxat keepttl expire expires expiry expiration age lease lifetime");
+const delay = topic("a TTL", "ttl ttlms");
+const oneState = topic("one state", "moment atomic consistent snapshot");
+const previous = topic("the previous record", "previous prev");
 const claimTtl = topic("a TTL", "duration margin");
 const tls = topic(
   "TLS",
@@ -37,21 +40,24 @@ const tls = topic(
 const call = (known: string, ...refused: Topic[]) => ({ known: known ? known.split(" ") : [], refused });
 const keyRange = "prefix start end after limit reverse";
 const calls = {
-  connect: call("tls user password token tokenFile tokenSource namespace database timeoutMs maxQueuedBytes", tls),
+  connect: call(
+    "tls user password token tokenFile tokenSource namespace database fullKeys timeoutMs maxQueuedBytes",
+    tls,
+  ),
   get: call("staleMs timeoutMs", severalKeys),
-  put: call("ttlMs keepTtl when returnPrevious timeoutMs", condition, ttl),
-  delete: call("when returnPrevious timeoutMs", condition, value, severalKeys),
-  increment: call("timeoutMs", condition, ttl),
-  expire: call("when timeoutMs", condition, value, severalKeys),
-  batchGet: call("oneMoment timeoutMs", severalKeys),
+  put: call("ttlMs keepTtl when returnPrevious timeoutMs", condition, ttl, previous),
+  delete: call("when returnPrevious timeoutMs", condition, value, severalKeys, delay, previous),
+  increment: call("timeoutMs", condition, ttl, previous),
+  expire: call("when timeoutMs", condition, value, severalKeys, previous),
+  batchGet: call("oneMoment timeoutMs", severalKeys, oneState),
   getCollection: call("signal", severalKeys),
   dump: call("signal", severalKeys),
   batchWrite: call("timeoutMs", condition, ttl),
   txn: call("timeoutMs", condition, branch, ttl),
   transact: call("timeoutMs", condition, ttl),
   begin: call("timeoutMs", condition, ttl),
-  scan: call(`${keyRange} keysOnly staleMs signal`, range),
-  count: call(`${keyRange} signal`, range),
+  scan: call(`${keyRange} keysOnly loose staleMs signal`, range),
+  count: call(`${keyRange} loose signal`, range),
   snapshot: call("prefix start end withWatch timeoutMs", range),
   "snapshot.get": call("timeoutMs", severalKeys),
   "snapshot.batchGet": call("timeoutMs", severalKeys),
@@ -68,16 +74,16 @@ const calls = {
   "tx.deleteRange": call(keyRange, range, condition),
   "tx.put": call("ttlMs keepTtl", condition, ttl),
   "tx.increment": call("", condition, ttl),
-  "tx.delete": call("", condition, value, severalKeys),
+  "tx.delete": call("", condition, value, severalKeys, delay),
   "a transaction": call("compare success failure", condition, branch, ttl),
   "a comparison": call("key when", condition, severalKeys),
   "a comparison of a range": call("range records", condition, range),
   "a range": call(keyRange, range),
   "the op get": call("op key", condition, severalKeys),
-  "the op put": call("op key value ttlMs keepTtl when returnPrevious", condition, ttl),
-  "the op delete": call("op key when returnPrevious", condition, severalKeys),
-  "the op increment": call("op key delta when", condition, ttl),
-  "the op expire": call("op key ttlMs when", condition, ttl, severalKeys),
+  "the op put": call("op key value ttlMs keepTtl when returnPrevious", condition, ttl, previous),
+  "the op delete": call("op key when returnPrevious", condition, severalKeys, delay, previous),
+  "the op increment": call("op key delta when", condition, ttl, previous),
+  "the op expire": call("op key ttlMs when", condition, ttl, severalKeys, previous),
 };
 
 /** The names here for the parts of a transaction in the Go client and in etcd's. */

@@ -1,16 +1,19 @@
 // What calls return.
 
-import { FaultError, keepNames, MiruvorError, wrongTypeError } from "./errors.js";
+import { FaultError, keepNames, MiruvorError, RefusedError, wrongTypeError } from "./errors.js";
 import * as pb from "./kv_pb.js";
 
 /** A key's value at one version. */
 export class KeyValue {
   /**
-   * "string", or the type of a Redis collection. Its value is empty, and in the result of batchGet its value and text
-   * throw a RefusedError with wrongType.
+   * "string", the type of a Redis collection, or "bitmap" for a string of over 4 MiB that only get can read. Unless it
+   * is "string", the value and the text throw a RefusedError with wrongType.
    */
   type = "string";
-  /** The value was left out: a previous one for its size, that of an event because a later one follows. */
+  /**
+   * The value was left out: a previous one for its size, that of an event because a later one follows. The value and
+   * the text then throw a RefusedError.
+   */
   valueOmitted = false;
 
   constructor(
@@ -31,7 +34,7 @@ export class KeyValue {
    * Buffers, which JSON writes as `{"type":"Buffer","data":[104,105]}`. So for an API, pick the text and the version.
    */
   toJSON?(): object {
-    return { ...this, version: String(this.version), text: this.type === "string" ? this.text : undefined };
+    return { ...this, version: String(this.version), text: hasValue(this) ? this.text : undefined };
   }
 }
 
@@ -53,16 +56,16 @@ export interface Outcome {
   error?: MiruvorError;
 }
 
-/** The result of txn. Its branch success took effect if both succeeded and applied are true. */
+/** The result of txn. One of its branches took effect. */
 export interface TxnResult {
   /** All comparisons held, so the outcomes are those of the branch success. */
   succeeded: boolean;
-  /** False if the condition of a write did not hold, which has rolled the branch back. */
+  /** Always true, because txn throws if the branch is rolled back. */
   applied: boolean;
   outcomes: Outcome[];
 }
 
-/** Some writes of a batch have failed. Their outcomes have an error, and the others took effect. */
+/** Some writes of a batch, or gets beside the writes of a txn, have failed. Their outcomes have an error, and the others took effect. */
 export class BatchError extends MiruvorError {
   constructor(
     first: MiruvorError,
@@ -70,7 +73,7 @@ export class BatchError extends MiruvorError {
   ) {
     super(
       first.reason,
-      `${outcomes.filter((o) => o.error).length} of ${outcomes.length} writes failed: ${first.detail}`,
+      `${outcomes.filter((o) => o.error).length} of ${outcomes.length} operations failed: ${first.detail}`,
     );
   }
 }
@@ -102,15 +105,26 @@ function decodeValue(key: Buffer, r: pb.GetResponse | pb.Record | pb.Change): Ke
 }
 
 export function decodeGet(key: Buffer, got: pb.GetResponse): KeyValue | undefined {
-  if (!got.found) return undefined;
-  const record = decodeValue(key, got);
-  if (record.type === "string") return record;
-  return Object.defineProperty(record, "value", { enumerable: false, get: refuseValue });
+  return got.found ? guard(decodeValue(key, got)) : undefined;
 }
 
-/** Keeps a collection from passing for an empty string. */
+export function hasValue({ type, valueOmitted }: KeyValue): boolean {
+  return type === "string" && !valueOmitted;
+}
+
+/** Keeps a record without a value from passing for an empty string. */
+function guard(record: KeyValue): KeyValue {
+  return hasValue(record) ? record : Object.defineProperty(record, "value", { enumerable: false, get: refuseValue });
+}
+
 function refuseValue(this: KeyValue): never {
-  throw wrongTypeError(`the key "${this.key}" holds a ${this.type}: check the record's type, and use getCollection`);
+  const key = `the key "${this.key}"`;
+  if (this.type === "bitmap") throw wrongTypeError(`${key} holds over 4 MiB: check the record's type, and use get`);
+  if (this.type !== "string") {
+    throw wrongTypeError(`${key} holds a ${this.type}: check the record's type, and use getCollection`);
+  }
+  const remedy = "check valueOmitted, or for every value of a watch use watchCommits";
+  throw new RefusedError("INVALID_ARGUMENT", `the value of ${key} was left out: ${remedy}`);
 }
 
 export function decodeType(type: pb.ValueType): string {
@@ -124,7 +138,8 @@ export function decodeExpiry(ms: bigint): Date | undefined {
 export function decodeRecord(r: pb.Record | pb.Change): KeyValue {
   const record = decodeValue(Buffer.from(r.key), r);
   record.valueOmitted = r.valueOmitted;
-  return record;
+  const isRemoval = "kind" in r && r.kind !== pb.ChangeKind.PUT;
+  return isRemoval ? record : guard(record);
 }
 
 export function decodeWrite(answer: pb.Response["answer"] | pb.WriteAnswer["is"]): Outcome {

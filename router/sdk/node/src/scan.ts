@@ -12,7 +12,12 @@ import { Span } from "./tracing.js";
 
 export interface ScanOptions extends KeyRange {
   keysOnly?: boolean;
-  /** Lets a replica answer whose state is at most so old. */
+  /**
+   * Gives up the one state, so the scan may show a part of a transaction. In return it outlives the failure of a store,
+   * and may take any time. A key that exists throughout still comes exactly once.
+   */
+  loose?: boolean;
+  /** Lets a replica answer whose state is at most so old. It implies loose. */
   staleMs?: number;
   signal?: AbortSignal;
 }
@@ -40,6 +45,7 @@ export async function* pages(
     reverse: options.reverse,
     keysOnly: options.keysOnly,
     stale: encodeStale(options.staleMs),
+    loose: options.loose,
     withTypes: true,
   });
   // The options exclude each other after the last page, for example.
@@ -51,10 +57,11 @@ export async function* pages(
       try {
         const [method, encoded] = encodeCall(request, snapshot);
         for await (const message of cluster.stream(retries.pick(), method, encoded, span.traceparent, options.signal)) {
-          const { records, nextPageToken } = fromBinary(pb.ScanResponseSchema, message);
+          const { records, nextPageToken, state, complete } = fromBinary(pb.ScanResponseSchema, message);
           yield records.map(decodeRecord);
-          if (nextPageToken.length === 0 || (request.limit && request.limit <= records.length)) return;
+          if (complete || nextPageToken.length === 0 || (request.limit && request.limit <= records.length)) return;
           request.pageToken = nextPageToken;
+          if (state.length > 0) request.state = state;
           if (request.limit) request.limit -= BigInt(records.length);
           retries.renew();
         }

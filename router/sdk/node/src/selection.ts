@@ -10,6 +10,8 @@ export interface SelectionOptions {
   namespace?: string;
   /** With a namespace, the default is 0. */
   database?: number;
+  /** With the credentials of a namespace, keys are full keys. It excludes namespace and database. */
+  fullKeys?: boolean;
 }
 
 /** Has the service and the metadata of each call. */
@@ -18,7 +20,7 @@ export class Selection {
   readonly service: string;
   readonly metadata: Record<string, string> = {};
 
-  constructor({ namespace, database }: SelectionOptions) {
+  constructor({ namespace, database, fullKeys }: SelectionOptions) {
     if (namespace !== undefined && (typeof namespace !== "string" || !namePattern.test(namespace))) {
       throw new TypeError(`${JSON.stringify(namespace)} is not the name of a namespace: see miructl namespace ls`);
     }
@@ -26,6 +28,8 @@ export class Selection {
       throw new TypeError(`there is no database ${JSON.stringify(database)}: give a number from 0 to ${databases - 1}`);
     }
     this.isSet = namespace !== undefined || database !== undefined;
+    if (fullKeys && this.isSet) throw new TypeError("give fullKeys, or a namespace and database, not both");
+    if (fullKeys) this.metadata["miruvor-keys"] = "full";
     // An older router would ignore the metadata and use the root, but it refuses an unknown service.
     this.service = this.isSet ? "/miruvor.kv.v1.PlainKV/" : "/miruvor.kv.v1.KV/";
     if (this.isSet) this.metadata["miruvor-database"] = String(database ?? 0);

@@ -7,6 +7,7 @@ import { type Collection, pieces, whole } from "./collection.js";
 import { fromDetail, own, RefusedError } from "./errors.js";
 import * as pb from "./kv_pb.js";
 import * as limits from "./limits.js";
+import { isLongString, readLongString } from "./longstring.js";
 import { type Bytes, type CallOptions, type KeyRange, toBytes } from "./ops.js";
 import { checkOptions, checkPrefix } from "./options.js";
 import { Bounds, encodeRange, isGiven } from "./ranges.js";
@@ -66,7 +67,7 @@ export class Snapshot {
   }
 
   /** Yields records in key order. Without a prefix, a missing start or end is that of the snapshot. */
-  async *scan(options: Omit<ScanOptions, "staleMs"> = {}): AsyncGenerator<KeyValue, void> {
+  async *scan(options: Omit<ScanOptions, "staleMs" | "loose"> = {}): AsyncGenerator<KeyValue, void> {
     checkOptions("snapshot.scan", options);
     let renewed = performance.now();
     for await (const page of this.#pages(options)) {
@@ -140,7 +141,8 @@ export class Snapshot {
       const hasProgressed = answers.some(({ is }) => is.case === "value");
       for (const [i, [place, key]] of some.entries()) {
         const answer = answers[i]?.is;
-        if (answer?.case === "value") records[place] = decodeGet(key, answer.value);
+        if (holdsLongString(answer)) records[place] = await readLongString(this.#cluster, key, deadline, this.#token());
+        else if (answer?.case === "value") records[place] = decodeGet(key, answer.value);
         else if (answer?.case !== "error") throw mismatch();
         else if (!noRoom.includes(answer.value.reason) || !hasProgressed) throw fromDetail(answer.value);
         else missing.push([place, key]);
@@ -164,7 +166,7 @@ export class Snapshot {
 
   #pages(options: ScanOptions): AsyncGenerator<KeyValue[], void> {
     checkPrefix(options);
-    const range = { ...options, staleMs: undefined };
+    const range = { ...options, staleMs: undefined, loose: false };
     if (!isGiven(options.prefix)) {
       const { start, end } = Bounds.of(this.#range).encode();
       if (!isGiven(options.start)) range.start = start;
@@ -179,4 +181,9 @@ export class Snapshot {
     if (resumeToken.length > 0) return { ...options, ...this.#range, resumeToken };
     throw new RefusedError("INVALID_ARGUMENT", "no watch can continue from this snapshot: take it with withWatch");
   }
+}
+
+function holdsLongString(answer?: pb.BatchGetAnswer["is"]): boolean {
+  if (answer?.case === "error") return isLongString(fromDetail(answer.value));
+  return answer?.value?.type === pb.ValueType.BITMAP;
 }

@@ -5,6 +5,7 @@ import { Alarm, type Cluster } from "./cluster.js";
 import { type EncodedComparison, encodeComparison } from "./compare.js";
 import { ConditionFailedError, ConflictError, RefusedError } from "./errors.js";
 import * as limits from "./limits.js";
+import { get } from "./longstring.js";
 import {
   type Bytes,
   type Comparison,
@@ -242,7 +243,7 @@ export class Run implements OpenTransaction {
   }
 
   async #fetch(name: string, deadline: number): Promise<void> {
-    const record = await calls.get(this.cluster, keyOf(name), deadline);
+    const record = await get(this.cluster, keyOf(name), deadline);
     if (this.#stored.has(name)) return; // another get was faster
     this.#observe(name, record?.version ?? 0n);
     this.#stored.set(name, record);
@@ -262,7 +263,7 @@ export class Run implements OpenTransaction {
     const limit = left === Infinity ? undefined : left + effects.filter(({ removes }) => removes).length;
     const own: Step[] = (reverse ? effects : effects.reverse()).map((effect) => ({ name: effect.name, effect }));
     const alarm = new Alarm();
-    const stored = pages(this.cluster, { ...range, limit, keysOnly, signal: alarm.signal });
+    const stored = pages(this.cluster, { ...range, limit, keysOnly, loose: true, signal: alarm.signal });
     this.#scans.add(alarm);
     try {
       let rest = bounds;

@@ -77,6 +77,8 @@ onACluster("an option is refused if ignoring it would give a wrong result", asyn
     [(o) => kv.put(key, "v", { when: o }), [{ version: String(2n ** 64n) }, { version: 1 }, { version: undefined }]],
     [(o) => kv.delete(key, o), [{ value: "v" }, { prefix: true }, "another key"]],
     [(o) => kv.increment(key, 1, o), [{ when: "absent" }, { ttlMs: 1 }]],
+    [(o) => kv.delete(key, o), [{ ttlMs: 1 }, { prevKv: true }]],
+    [(o) => kv.batchGet([key], o), [{ atomic: true }, { one_moment: true }]],
     [(o) => kv.batchWrite([put], o), [{ ttlMs: 1 }, { atomic: true }]],
     [(o) => kv.batchWrite([put, o]), [{ op: "increment", key, ttlMs: 1 }]],
     [(o) => kv.txn(o), [{ if: [], success: [put] }, { else: [put] }, { success: [{ ...put, nx: true }] }, [put]]],
@@ -212,7 +214,10 @@ onACluster("conflicting transaction functions take turns", async (kv, key) => {
 onACluster("an error from outdated reads is not thrown", async (kv, key) => {
   await kv.transact(async (tx) => {
     const first = await tx.get(`${key}a`);
-    await kv.txn({ success: ["a", "b"].map((k) => ({ op: "put", key: key + k, value: "v", when: "absent" })) });
+    await kv.txn({
+      compare: [{ key: `${key}a`, when: "absent" }],
+      success: ["a", "b"].map((k) => ({ op: "put", key: key + k, value: "v" })),
+    });
     assert.equal(!first, !(await tx.get(`${key}b`)), "saw half of a transaction");
   });
 });
@@ -425,6 +430,16 @@ test("a lock that is won after its timeout is released", { timeout: 60_000 }, as
   await assert.rejects(kv.lock("k", { ttlMs: 600_000, timeoutMs: 10 }), { name: "TimeoutError" });
   steps.emit("timeout");
   await once(steps, "delete");
+});
+
+test("a value that was left out is not empty", async (t) => {
+  const value = { previous: { key: Buffer.from("k"), valueOmitted: true } };
+  const { kv } = await connectToFake(
+    t,
+    answerEach(() => ({ case: "put", value })),
+  );
+  const { previous } = await kv.put("k", "v", { returnPrevious: true });
+  assert.throws(() => previous?.text, /left out/);
 });
 
 test("a commit throws its refusal, also if the router ignores quiet", async (t) => {

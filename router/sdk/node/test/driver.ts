@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
+import { crc32 } from "node:zlib";
 import * as miruvor from "../src/index.js";
 
 /** tools/lab/e2e/sdk_cases_test.go has the fields. A call reads only those that its steps have. */
@@ -11,7 +12,7 @@ type Step = Record<"call" | "key" | "value" | "delta" | "routers" | "ca" | "user
   Partial<Record<"timeout_ms" | "size" | "ttl_ms" | "limit" | "database", number>> &
   Partial<Record<"keep_ttl" | "previous" | "one_moment" | "held" | "reverse", boolean>> &
   Partial<Record<"with_state" | "outages" | "changes" | "established" | "commits", boolean>> &
-  Partial<Record<"keys_only" | "with_watch" | "unchanged" | "raise", boolean>> &
+  Partial<Record<"keys_only" | "with_watch" | "unchanged" | "raise" | "loose", boolean>> &
   Partial<Record<"ops" | "success" | "failure" | "meddle", object[]>> & {
     keys: [string, string];
     count: number;
@@ -74,16 +75,18 @@ function errorResult(error: unknown): object {
 function recordResult(record: miruvor.KeyValue | undefined): object {
   if (!record) return { found: false };
   const { text, value, version, expiry } = record;
-  return { found: true, value: text.slice(0, 100), length: value.length, version, expires: !!expiry };
+  return {
+    found: true,
+    value: text.slice(0, 100),
+    length: value.length,
+    checksum: String(crc32(value)),
+    version,
+    expires: !!expiry,
+  };
 }
 
-/** For scans and watches, in which the value of a collection is empty. */
+/** A record without a value must throw, or it shows as an empty string. */
 function describeValue(record: miruvor.KeyValue): string {
-  return record.type === "string" ? record.text : `<${record.type}>${record.text}`;
-}
-
-/** For batchGet, in which the value of a collection throws an error. */
-function describeBatchValue(record: miruvor.KeyValue): string {
   try {
     return record.text;
   } catch {
@@ -109,7 +112,11 @@ function contentOf(collection: miruvor.Collection, type?: string): unknown {
 function outcomeResult(outcome: miruvor.Outcome): object {
   if (outcome.error) return errorResult(outcome.error);
   if (outcome.record) return recordResult(outcome.record);
-  return { ...outcome, previous: outcome.previous?.text, previous_key: outcome.previous?.key.toString() };
+  return {
+    ...outcome,
+    previous: outcome.previous && describeValue(outcome.previous),
+    previous_key: outcome.previous?.key.toString(),
+  };
 }
 
 let kv: miruvor.Client;
@@ -210,7 +217,7 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
     return { sum: await kv.increment(s.key, BigInt(s.delta), options(s)) };
   },
   batch_get: async (s) => ({
-    values: (await reader(s).batchGet(s.keys, { oneMoment: s.one_moment })).map((r) => r && describeBatchValue(r)),
+    values: (await reader(s).batchGet(s.keys, { oneMoment: s.one_moment })).map((r) => r && describeValue(r)),
   }),
   async get_collection(s) {
     const collection = await kv.getCollection(s.key);
@@ -266,6 +273,13 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
     };
     return { ...(await kv.transact(run, { timeoutMs: s.timeout_ms }).catch(errorResult)), runs };
   },
+  move: ({ prefix, key }) =>
+    kv.transact(async (tx) => {
+      for await (const record of tx.scan({ prefix })) {
+        tx.put(key, record.value);
+        tx.delete(record.key);
+      }
+    }),
   async seats({ prefix, count, limit = 0 }) {
     const take = (_: unknown, seat: number) =>
       kv.transact(async (tx) => {
@@ -298,7 +312,10 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
     listed = { range: range(s), records };
     return { records: records.slice(0, 100).map((r) => `${r.key}=${describeValue(r)}`), size: records.length };
   },
-  scan: (s) => open(kv.scan(range(s)), (r) => (r.type === "string" ? `${r.key}` : `${r.key} ${describeValue(r)}`)),
+  scan: (s) =>
+    open(kv.scan({ ...range(s), loose: s.loose }), (r) =>
+      r.type === "string" ? `${r.key}` : `${r.key} ${describeValue(r)}`,
+    ),
   async watch(s) {
     const snapshot = snapshots.get(s.in);
     const common = { withState: s.with_state, keysOnly: s.keys_only, reportOutages: s.outages };

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import closing
 from typing import Self, TypeVar
 
-from . import _calls, _collection, _limits, _scan, _snapshot, kv_pb2 as pb
+from . import _calls, _collection, _limits, _long_string, _scan, _snapshot, kv_pb2 as pb
 from ._claim import AsyncClaim, Contender, Leader, leader_of, leaders
 from ._cluster import Cluster
 from ._collection import Collection
@@ -36,7 +36,8 @@ class AsyncClient:
     when it connects, and again when a router refuses the token. The function may block or be async.
 
     namespace and database select the keys that a Redis client of them sees. The default namespace is that
-    of the user or token, or else the root. In the root, keys are full keys unless a database is given.
+    of the user or token, or else the root. In the root, keys are full keys unless a database is given. With the
+    credentials of a namespace, they are so only with full_keys.
 
     As a context manager it connects, and closes at the end. A write that is cancelled may take effect nevertheless.
     """
@@ -53,10 +54,12 @@ class AsyncClient:
         token_source: TokenSource | None = None,
         namespace: str | None = None,
         database: int | None = None,
+        full_keys: bool = False,
         timeout: Duration = _limits.TIMEOUT,
         max_queued_bytes: int = _limits.MAX_QUEUED_BYTES,
     ) -> None:
-        credentials = Credentials(tls, user, password, token, token_file, token_source, Selection(namespace, database))
+        selection = Selection(namespace, database, full_keys)
+        credentials = Credentials(tls, user, password, token, token_file, token_source, selection)
         self._cluster = Cluster(routers, credentials, timeout, max_queued_bytes)
         self._hot_keys = HotKeys()
 
@@ -80,8 +83,11 @@ class AsyncClient:
         await self.close()
 
     async def get(self, key: Bytes, *, stale: Duration | None = None, timeout: Duration | None = None) -> Record | None:
-        """Reads a key. It sees every acknowledged write, unless stale lets a replica of that age answer."""
-        return await _calls.get(self._cluster, to_bytes(key), stale, self._cluster.deadline(timeout))
+        """Reads a key. It sees every acknowledged write, unless stale lets a replica of that age answer.
+
+        It reads a string of over 4 MiB in pieces of one version, and starts over if the key is written meanwhile.
+        """
+        return await _long_string.get(self._cluster, to_bytes(key), stale, self._cluster.deadline(timeout))
 
     async def put(
         self,
@@ -133,14 +139,10 @@ class AsyncClient:
         if one_moment and encoded:
             gets = (pb.TxnOp(get=pb.GetRequest(key=key, with_types=True)) for key in encoded)
             result = await _calls.txn(self._cluster, pb.TxnRequest(then_ops=gets), deadline)
-            for outcome in result.outcomes:
-                if outcome.error:
-                    raise outcome.error
-                records.append(outcome.record)
-            return records
+            return [outcome.record for outcome in result.outcomes]
         for first in range(0, len(encoded), _limits.BATCH_GET_WIDTH):
             some = encoded[first : first + _limits.BATCH_GET_WIDTH]
-            reads = (_calls.get(self._cluster, key, None, deadline, with_types=True) for key in some)
+            reads = (_long_string.get(self._cluster, key, None, deadline, with_types=True) for key in some)
             records += await asyncio.gather(*reads)
         return records
 
@@ -171,6 +173,9 @@ class AsyncClient:
 
         compare maps keys to conditions, and ranges to their records, as in {Range("dir/"): Unchanged(records)}.
         A range cannot be combined with failure.
+
+        If a write rolls the branch back, it raises that write's RefusedError, or ConditionFailedError. If a Get fails
+        although the writes took effect, it raises BatchError.
         """
         message = _calls.encode_txn(compare or {}, success, failure)
         return await _calls.txn(self._cluster, message, self._cluster.deadline(timeout))
@@ -230,22 +235,34 @@ class AsyncClient:
         limit: int | None = None,
         reverse: bool = False,
         keys_only: bool = False,
+        loose: bool = False,
         stale: Duration | None = None,
     ) -> AsyncStream[Record]:
         """Yields the records that have the prefix and lie from start to before end, in key order.
 
-        after is the last key of the previous page. A key that exists throughout comes exactly once, also if a
-        router fails. But the records are not of one moment: for that, scan a snapshot or in a transaction.
+        after is the last key of the previous page. The records show one state, with no part of a transaction, also if
+        a router fails. If a store fails or an hour has passed, it raises a RefusedError with CUT_LOST.
+
+        loose gives up the one state, and in return outlives both. A key that exists throughout still comes exactly
+        once. stale implies loose.
         """
         keys = Range(prefix, start=start, end=end, after=after, limit=limit, reverse=reverse)
-        request = _scan.encode_scan(keys, keys_only, stale)
+        request = _scan.encode_scan(keys, keys_only, stale, loose)
         return AsyncStream(_scan.pages(self._cluster, request))
 
     async def count(
-        self, prefix: Bytes = b"", *, start: Bytes = b"", end: Bytes = b"", after: Bytes = b"", limit: int | None = None
+        self,
+        prefix: Bytes = b"",
+        *,
+        start: Bytes = b"",
+        end: Bytes = b"",
+        after: Bytes = b"",
+        limit: int | None = None,
+        loose: bool = False,
     ) -> int:
         """Counts the records that scan would yield. It reads all their keys."""
-        request = _scan.encode_scan(Range(prefix, start=start, end=end, after=after, limit=limit), keys_only=True)
+        keys = Range(prefix, start=start, end=end, after=after, limit=limit)
+        request = _scan.encode_scan(keys, keys_only=True, loose=loose)
         return await _scan.count(_scan.pages(self._cluster, request))
 
     def watch(

@@ -7,7 +7,7 @@ from google.protobuf.message import Message
 
 from . import kv_pb2 as pb
 from ._cluster import Cluster, Retries, pause, within
-from ._errors import Error, FaultError, RefusedError, from_detail, increment_failure, is_retried
+from ._errors import ConditionFailedError, Error, FaultError, RefusedError, from_detail, increment_failure, is_retried
 from ._ops import Duration, Get, Write, encode_stale, encode_txn_op, encode_write
 from ._ranges import Comparisons, encode_comparisons
 from ._results import BatchError, Outcome, Record, TxnResult, decode_get, decode_write
@@ -52,11 +52,16 @@ async def batch(cluster: Cluster, ops: Iterable[Write], deadline: float) -> list
             later = [Outcome(error=error) for _ in places]
         for place, outcome in zip(places, later):
             outcomes[place] = outcome
+    _raise_batch_error(outcomes)
+    return outcomes
+
+
+def _raise_batch_error(outcomes: list[Outcome]) -> None:
     if errors := [outcome.error for outcome in outcomes if outcome.error]:
-        failure = BatchError(errors[0].reason, f"{len(errors)} of {len(outcomes)} writes failed: {errors[0].message}")
+        message = f"{len(errors)} of {len(outcomes)} operations failed: {errors[0].message}"
+        failure = BatchError(errors[0].reason, message)
         failure.outcomes = outcomes
         raise failure
-    return outcomes
 
 
 async def _send_batch(cluster: Cluster, writes: list[pb.Write], deadline: float) -> list[Outcome]:
@@ -84,14 +89,21 @@ def encode_txn(
 
 async def txn(cluster: Cluster, message: pb.TxnRequest, deadline: float) -> TxnResult:
     writes = any(op.HasField("write") for op in (*message.then_ops, *message.else_ops))
+    # A get of a long string must stop the writes, which might otherwise delete what the caller has not received.
+    message.stop_at_limit = writes
     got = (await cluster.call("txn", pb.Request(txn=message), writes, deadline)).txn
     branch = message.then_ops if got.succeeded else message.else_ops
     if len(got.answers) != len(branch):
         raise FaultError("FAULT", "the router's response does not match the transaction")
     outcomes = [_decode_txn_answer(op, answer) for op, answer in zip(branch, got.answers)]
-    if outcomes and not got.applied and (refusal := outcomes[got.failed_op].error):
-        raise refusal
-    return TxnResult(got.succeeded, got.applied, outcomes)
+    if outcomes and not got.applied:
+        cause = f"the condition of operation {got.failed_op} does not hold, or it sets the expiry of a missing key"
+        raise outcomes[got.failed_op].error or ConditionFailedError("INVALID_ARGUMENT", f"{cause}; nothing was written")
+    if any(op.HasField("write") for op in branch):
+        _raise_batch_error(outcomes)
+    elif error := next((outcome.error for outcome in outcomes if outcome.error), None):
+        raise error
+    return TxnResult(got.succeeded, True, outcomes)
 
 
 def _decode_txn_answer(op: pb.TxnOp, answer: pb.TxnAnswer) -> Outcome:

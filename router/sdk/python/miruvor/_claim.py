@@ -15,7 +15,7 @@ from . import _calls, _limits, kv_pb2 as pb
 from ._cluster import Cluster
 from ._errors import ClaimLostError, Error, RefusedError, closed, may_pass
 from ._ops import Absent, Condition, Delete, Duration, Expire, Put, Value, to_seconds
-from ._results import Outcome, Record
+from ._results import Outcome, Record, has_value
 from ._stream import AsyncStream
 from ._watch import Event, Watch
 
@@ -73,7 +73,7 @@ class Contender:
     async def _attempt(self) -> "AsyncClaim | None":
         sent = _Stopwatch()
         put = await self._put(Absent())
-        if not put.applied and put.previous and put.previous.value == self.owner:
+        if not put.applied and put.previous and has_value(put.previous) and put.previous.value == self.owner:
             # An earlier attempt has created the key, at a time that is not known.
             sent = _Stopwatch()
             put = await self._put(Value(self.owner))

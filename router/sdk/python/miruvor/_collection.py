@@ -78,14 +78,19 @@ async def whole(cluster: Cluster, key: bytes, snapshot: bytes = b"") -> Collecti
             attempt += 1
 
 
-async def pieces(cluster: Cluster, key: bytes, snapshot: bytes = b"") -> AsyncGenerator[list[Collection], None]:
-    """Yields one piece at a time, all of one version."""
+async def pieces(
+    cluster: Cluster, key: bytes, snapshot: bytes = b"", deadline: float | None = None
+) -> AsyncGenerator[list[Collection], None]:
+    """Yields one piece at a time, all of one version. Without a deadline, each has the timeout."""
     request = pb.DumpRequest(key=key, cut_token=snapshot)
     version = 0
     while True:
-        got = pb.DumpResponse.FromString(await _calls.unary(cluster, "dump", "Dump", request, cluster.deadline(None)))
+        response = await _calls.unary(cluster, "dump", "Dump", request, deadline or cluster.deadline(None))
+        got = pb.DumpResponse.FromString(response)
         if version and got.version != version:
-            raise RefusedError("BUSY", "the key was written between two of its pieces: read it again")
+            raise RefusedError(
+                "BUSY", "the key was written between two of its pieces: read it again, or from a snapshot"
+            )
         if not got.HasField("piece"):
             return
         elements = [list(element.words) for element in got.piece.elements]

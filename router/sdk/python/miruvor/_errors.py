@@ -46,7 +46,7 @@ class ConflictError(RefusedError):
 
 
 class ConditionFailedError(RefusedError):
-    """A condition that a transaction requires does not hold, so it wrote nothing.
+    """A condition that a transaction requires, or that of a write in txn, does not hold, so it wrote nothing.
 
     It is not temporary. Test the class, because other errors share its reason, INVALID_ARGUMENT.
     """

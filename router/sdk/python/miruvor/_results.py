@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from . import kv_pb2 as pb
-from ._errors import Error, FaultError, wrong_type
+from ._errors import Error, FaultError, RefusedError, wrong_type
 
 _TYPES: dict[int, str] = {number: name.removeprefix("VALUE_TYPE_").lower() for name, number in pb.ValueType.items()}
 _EPOCH = datetime.fromtimestamp(0, UTC)
@@ -20,10 +20,11 @@ class Record:
     # Grows with every change of the key.
     version: int
     expiry: datetime | None = None
-    # "string", or the type of a Redis collection. Its value is empty, and in the result of batch_get
-    # its value and text raise a RefusedError with wrong_type.
+    # "string", the type of a Redis collection, or "bitmap" for a string of over 4 MiB that only get can read.
+    # Unless it is "string", the value and the text raise a RefusedError with wrong_type.
     type: str = "string"
     # The value was left out: a previous one for its size, that of an event because a later one follows.
+    # The value and the text then raise a RefusedError.
     value_omitted: bool = False
 
     @property
@@ -32,27 +33,33 @@ class Record:
         return self.value.decode()
 
 
-class _CollectionRecord(Record):
-    """The record of a collection in the result of batch_get, which must not pass for an empty string."""
+class _RecordWithoutValue(Record):
+    """The record of a collection, or one whose value was left out, which must not pass for an empty string."""
 
     __slots__ = ()
 
     @property
     def value(self) -> bytes:
-        raise wrong_type(f"the key {self.key!r} holds a {self.type}: check the record's type, and use get_collection")
+        key = f"the key {self.key!r}"
+        if self.type == "bitmap":
+            raise wrong_type(f"{key} holds over 4 MiB: check the record's type, and use get")
+        if self.type != "string":
+            raise wrong_type(f"{key} holds a {self.type}: check the record's type, and use get_collection")
+        remedy = "check value_omitted, or for every value of a watch use watch_commits"
+        raise RefusedError("INVALID_ARGUMENT", f"the value of {key} was left out: {remedy}")
 
     @value.setter
     def value(self, _: bytes) -> None:
         """Ignores the empty value that the constructor passes."""
 
     def _arguments(self) -> tuple[Any, ...]:
-        return self.key, b"", self.version, self.expiry, self.type
+        return self.key, b"", self.version, self.expiry, self.type, self.value_omitted
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, _CollectionRecord) and self._arguments() == other._arguments()
+        return isinstance(other, _RecordWithoutValue) and self._arguments() == other._arguments()
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _CollectionRecord, self._arguments()
+        return _RecordWithoutValue, self._arguments()
 
     def __repr__(self) -> str:
         return f"Record(key={self.key!r}, version={self.version}, expiry={self.expiry!r}, type={self.type!r})"
@@ -88,7 +95,7 @@ class TxnResult:
 
     # All comparisons held, so the outcomes are those of the branch success.
     succeeded: bool
-    # False if the condition of a write did not hold, which has rolled the branch back.
+    # Always true, because txn raises an error if the branch is rolled back.
     applied: bool
     outcomes: list[Outcome]
 
@@ -98,9 +105,12 @@ class TxnResult:
 
 
 class BatchError(Error):
-    """Some writes of a batch have failed. Their outcomes have an error, and the others took effect."""
+    """Some writes of a batch, or gets beside the writes of a txn, have failed.
 
-    # One for each write, in their order.
+    Their outcomes have an error, and the others took effect.
+    """
+
+    # One for each operation, in their order.
     outcomes: list[Outcome]
 
 
@@ -117,14 +127,20 @@ def decode_type(number: int) -> str:
     return _TYPES.get(number, "unknown")
 
 
+def has_value(record: Record) -> bool:
+    return not isinstance(record, _RecordWithoutValue)
+
+
 def decode_record(r: pb.Record | pb.Change) -> Record:
-    return Record(r.key, r.value, r.version, decode_expiry(r.expiry_ms), decode_type(r.type), r.value_omitted)
+    is_removal = isinstance(r, pb.Change) and r.kind != pb.CHANGE_KIND_PUT
+    kind = Record if is_removal or (r.type == pb.VALUE_TYPE_STRING and not r.value_omitted) else _RecordWithoutValue
+    return kind(r.key, r.value, r.version, decode_expiry(r.expiry_ms), decode_type(r.type), r.value_omitted)
 
 
 def decode_get(key: bytes, got: pb.GetResponse) -> Record | None:
     if not got.found:
         return None
-    kind = Record if got.type == pb.VALUE_TYPE_STRING else _CollectionRecord
+    kind = Record if got.type == pb.VALUE_TYPE_STRING else _RecordWithoutValue
     return kind(key, got.value, got.version, decode_expiry(got.expiry_ms), decode_type(got.type))
 
 

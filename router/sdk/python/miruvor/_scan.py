@@ -12,7 +12,9 @@ from ._results import Record, decode_record
 from ._tracing import Span
 
 
-def encode_scan(keys: Range, keys_only: bool, stale: Duration | None = None) -> pb.ScanRequest | None:
+def encode_scan(
+    keys: Range, keys_only: bool, stale: Duration | None = None, loose: bool = False
+) -> pb.ScanRequest | None:
     """Returns None if the arguments exclude each other, as they do after the last page."""
     prefix, start, end = encode_range(keys)
     if (keys.prefix or keys.after) and Bounds(start, end).is_empty():
@@ -25,6 +27,7 @@ def encode_scan(keys: Range, keys_only: bool, stale: Duration | None = None) -> 
         reverse=keys.reverse,
         keys_only=keys_only,
         stale=encode_stale(stale),
+        loose=loose,
         with_types=True,
     )
 
@@ -45,9 +48,10 @@ async def pages(
                     while (message := await call.read()) is not None:
                         page = pb.ScanResponse.FromString(message)
                         yield [decode_record(record) for record in page.records]
-                        if not page.next_page_token or 0 < request.limit <= len(page.records):
+                        if page.complete or not page.next_page_token or 0 < request.limit <= len(page.records):
                             return
                         request.page_token = page.next_page_token
+                        request.state = page.state or request.state
                         if request.limit:
                             request.limit -= len(page.records)
                         retries.renew()

@@ -9,9 +9,9 @@ _PREFIX_HEADER = "miruvor-prefix"
 
 
 class Selection:
-    """Has the service and the metadata of each call. Without a namespace and a database, keys are full keys."""
+    """Has the service and the metadata of each call."""
 
-    def __init__(self, namespace: str | None, database: int | None) -> None:
+    def __init__(self, namespace: str | None, database: int | None, full_keys: bool = False) -> None:
         if namespace is not None and not _NAME.fullmatch(namespace):
             raise ValueError(f"{namespace!r} is not the name of a namespace: see miructl namespace ls")
         if database is not None and (type(database) is not int or not 0 <= database < _DATABASES):
@@ -20,6 +20,10 @@ class Selection:
         # An older router would ignore the metadata and use the root, but it refuses an unknown service.
         self.service = "/miruvor.kv.v1.PlainKV/" if self.is_set else "/miruvor.kv.v1.KV/"
         self.metadata: dict[str, str] = {}
+        if full_keys and self.is_set:
+            raise ValueError("give full_keys, or a namespace and database, not both")
+        if full_keys:
+            self.metadata["miruvor-keys"] = "full"
         if self.is_set:
             self.metadata["miruvor-database"] = str(database or 0)
         if namespace is not None:

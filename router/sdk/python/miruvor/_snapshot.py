@@ -5,7 +5,7 @@ from contextlib import aclosing, suppress
 from dataclasses import replace
 from typing import Self
 
-from . import _calls, _collection, _limits, _scan, kv_pb2 as pb
+from . import _calls, _collection, _limits, _long_string, _scan, kv_pb2 as pb
 from ._cluster import Cluster
 from ._collection import Collection
 from ._errors import Error, FaultError, RefusedError, from_detail
@@ -122,7 +122,9 @@ class AsyncSnapshot:
                 raise FaultError("FAULT", "the router's response does not match the keys")
             has_progressed = any(answer.HasField("value") for answer in answers)
             for key, answer in zip(some, answers):
-                if answer.HasField("value"):
+                if _holds_long_string(answer):
+                    records[key] = await _long_string.read(self._cluster, key, deadline, self._token())
+                elif answer.HasField("value"):
                     records[key] = decode_get(key, answer.value)
                 elif answer.error.reason in (pb.REASON_TOO_LARGE, pb.REASON_BUSY) and has_progressed:
                     missing.append(key)  # the response was full
@@ -153,3 +155,9 @@ class AsyncSnapshot:
         return pb.WatchRequest(
             prefix=prefix, start=start, end=end, resume_token=token, with_state=with_state, keys_only=keys_only
         )
+
+
+def _holds_long_string(answer: pb.BatchGetAnswer) -> bool:
+    if answer.HasField("error"):
+        return _long_string.is_too_long(from_detail(answer.error))
+    return answer.value.type == pb.VALUE_TYPE_BITMAP

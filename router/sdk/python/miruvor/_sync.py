@@ -90,6 +90,7 @@ class Client(_Facade[AsyncClient]):
         token_source: TokenSource | None = None,
         namespace: str | None = None,
         database: int | None = None,
+        full_keys: bool = False,
         timeout: Duration = _limits.TIMEOUT,
         max_queued_bytes: int = _limits.MAX_QUEUED_BYTES,
         lazy: bool = False,
@@ -104,6 +105,7 @@ class Client(_Facade[AsyncClient]):
             token_source=token_source,
             namespace=namespace,
             database=database,
+            full_keys=full_keys,
             timeout=timeout,
             max_queued_bytes=max_queued_bytes,
         )
@@ -199,15 +201,19 @@ class Client(_Facade[AsyncClient]):
         limit: int | None = None,
         reverse: bool = False,
         keys_only: bool = False,
+        loose: bool = False,
         stale: Duration | None = None,
     ) -> Stream[Record]:
         """Yields the records that have the prefix and lie from start to before end, in key order.
 
-        after is the last key of the previous page. A key that exists throughout comes exactly once, also if a
-        router fails. But the records are not of one moment: for that, scan a snapshot or in a transaction.
+        after is the last key of the previous page. The records show one state, with no part of a transaction, also if
+        a router fails. If a store fails or an hour has passed, it raises a RefusedError with CUT_LOST.
+
+        loose gives up the one state, and in return outlives both. A key that exists throughout still comes exactly
+        once. stale implies loose.
         """
         keys = Range(prefix, start=start, end=end, after=after, limit=limit, reverse=reverse)
-        request = _scan.encode_scan(keys, keys_only, stale)
+        request = _scan.encode_scan(keys, keys_only, stale, loose)
         return Stream(AsyncStream(_scan.pages(self._async._cluster, request)))
 
     def try_lock(

@@ -10,7 +10,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, Self, TypeVar
 
-from . import _calls, _limits, _scan, kv_pb2 as pb
+from . import _calls, _limits, _long_string, _scan, kv_pb2 as pb
 from ._cluster import Cluster, within
 from ._errors import ConditionFailedError, ConflictError, Error, RefusedError
 from ._ops import Bytes, Delete, Duration, Increment, Put, encode_txn_op, to_bytes, to_keys
@@ -178,7 +178,7 @@ class AsyncTransaction:
             deadline = self._deadline()
             for first in range(0, len(missing), _limits.MAX_BATCH_CALLS):
                 some = missing[first : first + _limits.MAX_BATCH_CALLS]
-                gets = [_calls.get(self._cluster, key, None, deadline) for key in some]
+                gets = [_long_string.get(self._cluster, key, None, deadline) for key in some]
                 records = [await gets[0]] if len(gets) == 1 else await asyncio.gather(*gets)  # gather makes tasks
                 for key, record in zip(some, records):
                     self._learn(key, record)
@@ -280,7 +280,7 @@ class _Scan:
         effects = tx._writes.effects_before(self.position, self._bounds)
         self._own.extend(reversed(effects) if self._keys.reverse else effects)
         hidden = sum(effect.removes() for effect in effects)
-        request = _scan.encode_scan(replace(self._keys, limit=left and left + hidden), self._keys_only)
+        request = _scan.encode_scan(replace(self._keys, limit=left and left + hidden), self._keys_only, loose=True)
         async with aclosing(_scan.pages(tx._cluster, request)) as pages:
             page: list[Record] | None = []
             while page is not None:

@@ -1098,6 +1098,8 @@ class ScanRequest(google.protobuf.message.Message):
     WITH_TYPES_FIELD_NUMBER: builtins.int
     WITH_PIECES_FIELD_NUMBER: builtins.int
     WITH_SIZES_FIELD_NUMBER: builtins.int
+    LOOSE_FIELD_NUMBER: builtins.int
+    STATE_FIELD_NUMBER: builtins.int
     start: builtins.bytes
     end: builtins.bytes
     prefix: builtins.bytes
@@ -1110,6 +1112,8 @@ class ScanRequest(google.protobuf.message.Message):
     with_types: builtins.bool
     with_pieces: builtins.bool
     with_sizes: builtins.bool
+    loose: builtins.bool
+    state: builtins.bytes
     def __init__(self,
         *,
         start: builtins.bytes = ...,
@@ -1123,24 +1127,32 @@ class ScanRequest(google.protobuf.message.Message):
         with_types: builtins.bool = ...,
         with_pieces: builtins.bool = ...,
         with_sizes: builtins.bool = ...,
+        loose: builtins.bool = ...,
+        state: builtins.bytes = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["stale",b"stale"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["end",b"end","keys_only",b"keys_only","limit",b"limit","page_token",b"page_token","prefix",b"prefix","reverse",b"reverse","stale",b"stale","start",b"start","with_pieces",b"with_pieces","with_sizes",b"with_sizes","with_types",b"with_types"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["end",b"end","keys_only",b"keys_only","limit",b"limit","loose",b"loose","page_token",b"page_token","prefix",b"prefix","reverse",b"reverse","stale",b"stale","start",b"start","state",b"state","with_pieces",b"with_pieces","with_sizes",b"with_sizes","with_types",b"with_types"]) -> None: ...
 global___ScanRequest = ScanRequest
 
 class ScanResponse(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
     RECORDS_FIELD_NUMBER: builtins.int
     NEXT_PAGE_TOKEN_FIELD_NUMBER: builtins.int
+    STATE_FIELD_NUMBER: builtins.int
+    COMPLETE_FIELD_NUMBER: builtins.int
     @property
     def records(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Record]: ...
     next_page_token: builtins.bytes
+    state: builtins.bytes
+    complete: builtins.bool
     def __init__(self,
         *,
         records: typing.Optional[typing.Iterable[global___Record]] = ...,
         next_page_token: builtins.bytes = ...,
+        state: builtins.bytes = ...,
+        complete: builtins.bool = ...,
         ) -> None: ...
-    def ClearField(self, field_name: typing_extensions.Literal["next_page_token",b"next_page_token","records",b"records"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["complete",b"complete","next_page_token",b"next_page_token","records",b"records","state",b"state"]) -> None: ...
 global___ScanResponse = ScanResponse
 
 class WatchRequest(google.protobuf.message.Message):

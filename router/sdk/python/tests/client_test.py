@@ -24,7 +24,7 @@ from unittest.mock import Mock, patch
 import grpc
 
 import miruvor
-from miruvor import _background, _calls, _ops, _stream, kv_pb2 as pb
+from miruvor import _background, _calls, _ops, _results, _stream, kv_pb2 as pb
 from miruvor._connection import Call
 
 
@@ -105,7 +105,8 @@ class OnACluster(unittest.IsolatedAsyncioTestCase):
     async def test_an_error_from_outdated_reads_is_not_raised(self) -> None:
         async def read_both(tx: miruvor.AsyncTransaction) -> None:
             first = await tx.get(self.key + "a")
-            await self.kv.txn(success=[miruvor.Put(self.key + k, "v", when=miruvor.Absent()) for k in "ab"])
+            puts = [miruvor.Put(self.key + k, "v") for k in "ab"]
+            await self.kv.txn(compare={self.key + "a": miruvor.Absent()}, success=puts)
             if (first is None) != (await tx.get(self.key + "b") is None):
                 raise AssertionError("saw half of a transaction")
 
@@ -226,7 +227,14 @@ class OnACluster(unittest.IsolatedAsyncioTestCase):
         self.assertFalse(await self.kv.put(self.key, "v", when=miruvor.Absent()))
         self.assertTrue(await self.kv.txn(compare={self.key: miruvor.Present()}))
         self.assertFalse(await self.kv.txn(compare={self.key: miruvor.Absent()}))
-        self.assertFalse(await self.kv.txn(success=[create]))
+        with self.assertRaises(miruvor.ConditionFailedError):
+            await self.kv.txn(success=[create])
+
+    def test_a_value_that_was_left_out_is_not_empty(self) -> None:
+        record = _results.decode_record(pb.Change(kind=pb.CHANGE_KIND_PUT, key=b"k", value_omitted=True))
+        with self.assertRaisesRegex(miruvor.RefusedError, "left out"):
+            record.text
+        self.assertEqual(_results.decode_record(pb.Change(kind=pb.CHANGE_KIND_DELETE, key=b"k")).value, b"")
 
     async def test_a_transaction_function_must_await_its_reads(self) -> None:
         tasks = []

@@ -7,6 +7,7 @@ import asyncio
 import json
 import logging
 import sys
+import zlib
 from collections.abc import Generator
 from concurrent.futures import Future, ThreadPoolExecutor
 from itertools import islice
@@ -84,18 +85,14 @@ def record_result(record: miruvor.Record | None) -> Json:
         "found": True,
         "value": record.text[:100],
         "length": len(record.value),
+        "checksum": str(zlib.crc32(record.value)),
         "version": str(record.version),
         "expires": record.expiry is not None,
     }
 
 
 def describe_value(record: miruvor.Record) -> str:
-    """For scans and watches, in which the value of a collection is empty."""
-    return record.text if record.type == "string" else f"<{record.type}>{record.text}"
-
-
-def describe_batch_value(record: miruvor.Record) -> str:
-    """For batch_get, in which the value of a collection raises an error."""
+    """A record without a value must raise an error, or it shows as an empty string."""
     try:
         return record.text
     except miruvor.RefusedError:
@@ -131,7 +128,7 @@ def outcome_result(outcome: miruvor.Outcome) -> Json:
         "version": str(outcome.version),
         "existed": outcome.existed,
         "sum": str(outcome.sum),
-        "previous": outcome.previous and outcome.previous.text,
+        "previous": outcome.previous and describe_value(outcome.previous),
         "previous_key": outcome.previous and outcome.previous.key.decode(),
     }
 
@@ -224,7 +221,7 @@ class Driver:
         records = (
             self.kv.batch_get(keys, one_moment=True) if "one_moment" in step else self._reader(step).batch_get(keys)
         )
-        return {"values": [record and describe_batch_value(record) for record in records]}
+        return {"values": [record and describe_value(record) for record in records]}
 
     def get_collection(self, step: Json) -> Json:
         collection = self.kv.get_collection(step["key"])
@@ -317,6 +314,14 @@ class Driver:
             return {"error": "other", "runs": runs}
         return {"runs": runs, "outcomes": outcomes}
 
+    def move(self, step: Json) -> None:
+        def run(tx: miruvor.Transaction) -> None:
+            for record in tx.scan(step["prefix"]):
+                tx.put(step["key"], record.value)
+                tx.delete(record.key)
+
+        self.kv.transact(run)
+
     def seats(self, step: Json) -> Json:
         def take(seat: int) -> bool:
             def run(tx: miruvor.Transaction) -> bool:
@@ -357,7 +362,7 @@ class Driver:
         return {"size": reader.count(**counted(step))}
 
     def scan(self, step: Json) -> None:
-        records = self.kv.scan(**scanned(step))
+        records = self.kv.scan(**scanned(step), loose="loose" in step)
         self.items = (describe_key(record) for record in records)
 
     def watch(self, step: Json) -> None:
