@@ -66,9 +66,12 @@ func (p *peer) confirmGap(sent *relaypb.Gap) {
 
 // acceptGap disconnects this router's subscribers that may have missed messages of the peer. The argument may be nil.
 func (p *peer) acceptGap(missed *relaypb.Gap) {
-	p.receiving.Lock()
-	defer p.receiving.Unlock()
-	if missed.GetNumber() > p.acceptedGap {
+	if missed == nil {
+		return
+	}
+	p.accepting.Lock()
+	defer p.accepting.Unlock()
+	if missed.Number > p.acceptedGap {
 		p.acceptedGap = missed.Number
 		p.mesh.hub.evictAt(missed)
 	}

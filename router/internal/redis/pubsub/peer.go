@@ -43,10 +43,12 @@ type peer struct {
 	usesNoQuota bool   // the peer's last response has said so, and no report of usage has contradicted it
 	exchanged   string // the payload of the last Mesh.Exchange that the peer has answered
 
-	receiving   sync.Mutex
-	received    uint64 // the sequence number of the last request from the peer
-	receivedAt  time.Time
-	acceptedGap uint64 // the number of the last gap that the peer has reported
+	receiving  sync.Mutex
+	received   uint64 // the sequence number of the last request from the peer
+	receivedAt time.Time
+
+	accepting   sync.Mutex // makes the request that repeats a gap wait until its subscribers are evicted
+	acceptedGap uint64     // the number of the last gap that the peer has reported
 }
 
 // batch holds the operations of one request to another router, and later their results. Once "sealed" is true, no
