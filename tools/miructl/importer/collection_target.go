@@ -242,7 +242,7 @@ type comparedKey struct {
 func (x *comparison) begin(c spooled) (*comparedKey, error) {
 	k := &comparedKey{horizon: time.Now().Add(soonExpired)}
 	want, err := c.digestAfter(x.from, k.horizon)
-	k.Difference = bulk.Difference{Key: c.Key, Want: []byte(want.String()), WantExpiry: expiryToMatch(c.ExpiryMs, x.AnyExpiry)}
+	k.Difference = bulk.Difference{Key: c.Key, Want: []byte(want.String()), WantExpiry: expiryToMatch(c.ExpiryMs, x.ExpirySlack)}
 	// The comparison ignores hash fields that expire soon. If all fields of the hash expire soon, the whole key may
 	// already be gone. In that case, make a missing key count as a match.
 	if want.Elements == 0 {

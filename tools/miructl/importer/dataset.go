@@ -195,9 +195,7 @@ type records struct {
 	decoder *gob.Decoder
 	number  int
 	bytes   int64
-	// anyExpiry relaxes the comparison of the imported keys with the cluster. If it is true, any two expiry times
-	// count as equal. A key that has lost its expiry still counts as different.
-	anyExpiry bool
+	slack   time.Duration // see Target.ExpirySlack
 }
 
 func (s *Dataset) records() *records {
@@ -211,16 +209,13 @@ func (r *records) Next() (kvtext.Record, error) {
 		return kvtext.Record{}, err
 	}
 	r.bytes += int64(len(e.Key) + len(e.Value))
-	return kvtext.Record{Key: e.Key, Value: e.Value, Expiry: expiryToMatch(e.ExpiryMs, r.anyExpiry)}, nil
+	return kvtext.Record{Key: e.Key, Value: e.Value, Expiry: expiryToMatch(e.ExpiryMs, r.slack)}, nil
 }
 
-func expiryToMatch(ms int64, anyTime bool) kvtext.Expiry {
-	expiry := kvtext.Expiry{Stated: true}
+func expiryToMatch(ms int64, slack time.Duration) kvtext.Expiry {
+	expiry := kvtext.Expiry{Stated: true, Slack: slack}
 	if ms != 0 {
 		expiry.At = time.UnixMilli(ms)
-		if anyTime {
-			expiry.TTL = max(time.Until(expiry.At).Round(time.Second), time.Second)
-		}
 	}
 	return expiry
 }

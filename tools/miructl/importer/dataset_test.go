@@ -141,7 +141,7 @@ func TestTheComparisonFindsALostKeyAndALostExpiry(t *testing.T) {
 		{Key: []byte("expired"), ExpiryMs: 1},
 	}, "")
 	for _, keep := range []bool{false, true} {
-		target := Target{Cluster: &faultyCluster{}, KeepExisting: keep, AnyExpiry: keep}
+		target := Target{Cluster: &faultyCluster{}, KeepExisting: keep, ExpirySlack: expiryTolerance}
 		var written Progress
 		if _, err := target.Write(t.Context(), got.Dataset, &written); err != nil || written.Expired.Load() != 1 {
 			t.Fatalf("%d expired: %v", written.Expired.Load(), err)

@@ -124,7 +124,10 @@ func (r *Import) Run(ctx context.Context, source Source) (Result, error) {
 
 func (r *Import) run(ctx context.Context, kv *client.Client, source Source) error {
 	// A client may write a key after the target was found empty. That key stays, and shows as a difference.
-	target := Target{Cluster: kv, Options: r.Options, KeepExisting: !r.Overwrite, AnyExpiry: r.Merge}
+	target := Target{Cluster: kv, Options: r.Options, KeepExisting: !r.Overwrite}
+	if r.Merge { // An earlier import may have written the key.
+		target.ExpirySlack = expiryTolerance
+	}
 	if err := r.checkEmpty(ctx, target, r.Into); err != nil {
 		return err
 	}

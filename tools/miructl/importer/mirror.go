@@ -93,6 +93,7 @@ func OpenMirror(ctx context.Context, source *Redis, target Target, namespace key
 			return nil, source.explain(fmt.Errorf("its database %d has keys, and a namespace has only 0 to %d", number, keyspace.Databases-1))
 		}
 	}
+	target.ExpirySlack = expiryTolerance
 	return &Mirror{source: source, target: target, namespace: namespace}, nil
 }
 

@@ -58,27 +58,20 @@ func (d mirrorDatabase) compare(ctx context.Context, names []string) ([]Mismatch
 	}
 	found := p.uncarriable
 	for _, difference := range differences {
-		if problem := problemOf(difference); problem != "" {
-			found = append(found, Mismatch{Key: Key{d.keyspace.DB, string(difference.Key[len(p.keyPrefix):])}, Problem: problem})
-		}
+		found = append(found, Mismatch{Key: Key{d.keyspace.DB, string(difference.Key[len(p.keyPrefix):])}, Problem: problemOf(difference)})
 	}
 	surplus, err := d.surplusAmong(ctx, p.absent)
 	return append(found, surplus...), err
 }
 
-// problemOf describes a difference in words. It returns "" if only the expiries differ, by at most
-// expiryTolerance.
 func problemOf(d bulk.Difference) string {
-	want, has := d.WantExpiry.At, d.HasExpiry
 	switch {
 	case !d.Found:
 		return "is missing"
 	case !bytes.Equal(d.Has, d.Want):
 		return fmt.Sprintf("holds %s, in Redis %s", beginningOf(d.Has), beginningOf(d.Want))
-	case want.IsZero() != has.IsZero() || want.Sub(has).Abs() > expiryTolerance:
-		return fmt.Sprintf("expires %v, in Redis %v", kvtext.Expiry{At: has}, d.WantExpiry)
 	}
-	return ""
+	return fmt.Sprintf("expires %v, in Redis %v", kvtext.Expiry{At: d.HasExpiry}, d.WantExpiry)
 }
 
 func beginningOf(value []byte) string {

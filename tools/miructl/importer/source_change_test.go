@@ -192,3 +192,19 @@ func TestOnlyAClientsWriteWithinThePrefixIsAChangeOfEtcd(t *testing.T) {
 		}
 	}
 }
+
+func TestAMergeReportsAKeptKeyThatExpiresAtAnotherTime(t *testing.T) {
+	s, to := startRedis(t), admintest.New(t, nil)
+	s.do("set", "resumed", 1, "ex", 3600)
+	s.do("set", "renewed", 1, "ex", 3600)
+	merge := func() Result {
+		source := NewRedis(s.plain, Database{})
+		defer source.Close()
+		return check[Result](t)((&Import{Cluster: to.Admin, Terminal: &admintest.Terminal{}, Merge: true}).Run(t.Context(), source))
+	}
+	merge()
+	s.do("expire", "renewed", 7200)
+	if found := merge().Differences; len(found) != 1 || string(found[0].Key) != "renewed" {
+		t.Errorf("the differences are %+v", found)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"sync/atomic"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/client"
@@ -24,9 +25,8 @@ type Target struct {
 	Options bulk.Options
 	// KeepExisting makes the import write only the keys that the cluster lacks.
 	KeepExisting bool
-	// AnyExpiry makes the comparison ignore the times of expiries, because an earlier import may have written a key with a
-	// slightly different one. A missing expiry is still a difference.
-	AnyExpiry bool
+	// ExpirySlack is how far the expiry of a key may be from that in the source, and still count as equal.
+	ExpirySlack time.Duration
 }
 
 // Progress counts how much of an import has been written or verified. bulk.Progress counts the keys, and Elements
@@ -94,7 +94,7 @@ func (t Target) Write(ctx context.Context, s *Dataset, done *Progress) (kept int
 // Compare checks the imported keys against the cluster, and returns the differences.
 func (t Target) Compare(ctx context.Context, s *Dataset, done *Progress) ([]bulk.Difference, error) {
 	want := s.records()
-	want.anyExpiry = t.AnyExpiry
+	want.slack = t.ExpirySlack
 	ofStrings, err := bulk.Verify(ctx, t.Cluster, want, t.options(), &done.Progress)
 	if err != nil {
 		return nil, err

@@ -19,6 +19,8 @@ type Expiry struct {
 	Stated bool
 	At     time.Time
 	TTL    time.Duration // the time to live, counted from the write of the record
+	// Slack is how far a stored time may be from At, and still match.
+	Slack time.Duration
 }
 
 // Passed reports whether the record has expired.
@@ -30,7 +32,8 @@ func (e Expiry) Matches(stored time.Time) bool {
 	if e.TTL > 0 {
 		return !stored.IsZero()
 	}
-	return !e.Stated || e.At.UnixMilli() == stored.UnixMilli()
+	apartMs := e.At.UnixMilli() - stored.UnixMilli()
+	return !e.Stated || max(apartMs, -apartMs) <= e.Slack.Milliseconds()
 }
 
 // String formats the expiry for messages, in words that can follow "the key expires".
