@@ -174,7 +174,7 @@ func (s libraryScene) compare() {
 	s.load(s.app, "surplus", "fourth")
 	line := "import compare " + addr + " --namespace NS "
 	s.gives(line+"--differences-file @suspects", 6, "3 differences", "library lib has other code", "library missing is missing", "library surplus is not in Redis")
-	s.gives(line+"--keys-file @suspects --repair --yes", 0, "copied 2, deleted 1): 0 differences")
+	s.gives(line+"--keys-file @suspects --repair --yes", 0, "before the repair, library surplus is not in Redis", "copied 2, deleted 1): 0 differences")
 	s.holds("NS", "cached version-second version-third")
 	expectRedis(s.t, *s.app.Options(), "fcall missing 0", "version-third")
 }

@@ -35,7 +35,7 @@ library, unless --merge or --overwrite is given.
 Each key appears whole or not at all, so --merge also resumes an interrupted export.
 
 Exit code 6: there are omissions, the target is not empty or may keep another version of a
-library, or keys changed meanwhile on either side.`,
+key or library, or keys changed meanwhile.`,
 		Args: cobra.ExactArgs(1),
 	}
 	r, server, flags := &exporter.Export{Cluster: &e.Cluster, Terminal: dialog{cmd}}, addServerFlags(cmd, "target"), cmd.Flags()

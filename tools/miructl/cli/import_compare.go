@@ -126,13 +126,18 @@ func (r *compareRun) run(source *importer.Redis) error {
 	}
 	found := result.Mismatches
 	view := compareView{Compared: result.Compared, Repaired: result.Repaired, Deleted: result.Deleted, Differences: len(found), SourceChanged: result.SourceChanged}
-	for _, m := range found[:min(len(found), max(0, r.show))] {
-		view.Shown = append(view.Shown, mismatchView{m.Database, kvtext.Escape([]byte(m.Name)), kvtext.Escape([]byte(m.Library)), m.Problem})
-	}
+	view.Shown, view.BeforeRepair = r.viewMismatches(found), r.viewMismatches(result.Attempted)
 	if err := r.env.show(r.cmd, view, view.show); err != nil {
 		return err
 	}
 	return result.Check()
+}
+
+func (r *compareRun) viewMismatches(found []importer.Mismatch) (shown []mismatchView) {
+	for _, m := range found[:min(len(found), max(0, r.show))] {
+		shown = append(shown, mismatchView{m.Database, kvtext.Escape([]byte(m.Name)), kvtext.Escape([]byte(m.Library)), m.Problem})
+	}
+	return shown
 }
 
 type compareView struct {
@@ -143,6 +148,8 @@ type compareView struct {
 	Differences   int            `json:"differences"`
 	Shown         []mismatchView `json:"shown,omitempty"`
 	SourceChanged bool           `json:"source_changed"`
+	// BeforeRepair has the first differences that a repair has found.
+	BeforeRepair []mismatchView `json:"before_repair,omitempty"`
 }
 
 type mismatchView struct {
@@ -153,18 +160,24 @@ type mismatchView struct {
 	Problem string `json:"problem"`
 }
 
+func (m mismatchView) String() string {
+	if m.Library != "" {
+		return fmt.Sprintf("library %s %s", kvtext.Shorten(m.Library), m.Problem)
+	}
+	return fmt.Sprintf("database %d: %s %s", m.Database, kvtext.Shorten(m.Key), m.Problem)
+}
+
 func (v compareView) show(out io.Writer) {
+	for _, m := range v.BeforeRepair {
+		fmt.Fprintln(out, "before the repair,", m)
+	}
 	fmt.Fprintf(out, "compared %s", plural.Of(v.Compared, "key"))
 	if v.Repaired > 0 {
 		fmt.Fprintf(out, ", repaired %d (copied %d, deleted %d)", v.Repaired, v.Repaired-v.Deleted, v.Deleted)
 	}
 	fmt.Fprintf(out, ": %s\n", verdictText(v.Differences, v.SourceChanged))
 	for _, m := range v.Shown {
-		if m.Library != "" {
-			fmt.Fprintf(out, "library %s %s\n", kvtext.Shorten(m.Library), m.Problem)
-			continue
-		}
-		fmt.Fprintf(out, "database %d: %s %s\n", m.Database, kvtext.Shorten(m.Key), m.Problem)
+		fmt.Fprintln(out, m)
 	}
 	if more := v.Differences - len(v.Shown); more > 0 {
 		fmt.Fprintf(out, "and %d more\n", more)

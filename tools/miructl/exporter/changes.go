@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
-// Changes counts the keys that were created, written or deleted since the dataset was read.
+// Changes counts keys that differ from the dataset, and names a few.
 type Changes struct {
 	Count    int64    `json:"count"`
 	Examples []string `json:"examples,omitempty"`

@@ -19,4 +19,5 @@
 //	the commands that build a collection           commands.go
 //	libraries of functions                         libraries.go
 //	how keys that changed meanwhile are found      changes.go
+//	how keys that the target has kept are checked  kept.go
 package exporter

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -37,17 +38,17 @@ type Result struct {
 	DryRun     bool    `json:"dry_run"`
 	Exported   bool    `json:"exported"`
 	Changed    Changes `json:"changed"`
+	// Different has the keys that the target has kept with another value or expiry.
+	Different Changes `json:"different"`
 	// Refused says that nothing was written, because the target Redis cannot hold some keys. "Began" says that the
 	// export has started to write.
 	Refused, Began bool `json:"-"`
-	// merged says that the user has asked to keep the target's keys.
-	merged bool
 }
 
 // Check returns an error in four cases:
 //   - The export was refused, because the target Redis cannot hold some keys.
 //   - Keys have changed in the cluster since the export read them.
-//   - A client of the target has written a key before the export did.
+//   - The target has kept another version of a key.
 //   - The target has kept another version of a library, or one that could not be compared.
 func (r Result) Check() error {
 	switch {
@@ -56,9 +57,9 @@ func (r Result) Check() error {
 			"--omissions-file FILE lists it all, and --accept-omissions exports the rest"))
 	case r.Changed.Count > 0:
 		return exit.Negative(errors.New("the target lacks the changes that were made during the export: stop the writers, and export into an empty server"))
-	case r.Kept > 0 && !r.merged:
-		return exit.Negative(fmt.Errorf("the target keeps %s that a client has written there meanwhile: stop its clients, and export into an empty server",
-			plural.Of(r.Kept, "key")))
+	case r.Different.Count > 0:
+		return exit.Negative(fmt.Errorf("the target keeps another version of %s, such as %s: stop its clients, and export into an empty server or with --overwrite",
+			plural.Of(r.Different.Count, "key"), strings.Join(r.Different.Examples, ", ")))
 	case r.UncheckedLibraries > 0:
 		return exit.Negative(errors.New("the target has all keys, but keeps libraries of functions whose code may differ: " +
 			"give the Redis user +function|list and export again with --merge, or replace them and existing keys with --overwrite"))
@@ -102,13 +103,16 @@ func (r *Export) run(ctx context.Context, kv *client.Client, source Source, conn
 	if dataset.Keys == 0 && len(dataset.Omitted)+len(dataset.libraries) == 0 {
 		r.Terminal.Warnf("there is nothing to copy: is --namespace given, and right?")
 	}
-	r.result.Summary, r.result.DryRun, r.result.merged = dataset.Summary, r.DryRun, r.Merge
+	r.result.Summary, r.result.DryRun = dataset.Summary, r.DryRun
 	r.result.Refused = len(dataset.Omitted) > 0 && !r.AcceptOmissions
 	if r.result.Refused || r.DryRun {
 		return nil
 	}
 	r.result.Began = true
-	return r.copy(ctx, dataset, target)
+	if err := r.copy(ctx, dataset, target); err != nil || r.result.Kept == 0 || r.result.Changed.Count > 0 {
+		return err
+	}
+	return r.compareKept(ctx, dataset, connection)
 }
 
 func nothingExported(ctx context.Context, err error) error {
@@ -175,6 +179,16 @@ func (r *Export) copy(ctx context.Context, dataset *Dataset, target *Target) (er
 	finish()
 	if err != nil {
 		return exit.PartlyDone(fmt.Errorf("wrote %s, but cannot tell whether any changed meanwhile: %w\nCheck with `miructl import compare`.",
+			plural.Of(r.result.Written, "key"), exit.CauseOfStop(ctx, err)))
+	}
+	return nil
+}
+
+func (r *Export) compareKept(ctx context.Context, dataset *Dataset, target importer.Connection) (err error) {
+	var compared atomic.Int64
+	defer r.Terminal.BeginStep("comparing, because the target has kept keys", dataset.Keys, compared.Load)()
+	if r.result.Different, err = dataset.Differences(ctx, target, &compared); err != nil {
+		return exit.PartlyDone(fmt.Errorf("wrote %s, but cannot compare those that the target has kept: %w\nCheck with `miructl import compare`.",
 			plural.Of(r.result.Written, "key"), exit.CauseOfStop(ctx, err)))
 	}
 	return nil

@@ -32,7 +32,9 @@ func TestAnExportWritesOnlyWhatItsOptionsAllow(t *testing.T) {
 	admintest.ExpectExit(t, run(importer.CopyOptions{}, "old"), exit.CodeNo, "nothing was exported")
 	admintest.ExpectExit(t, run(importer.CopyOptions{Overwrite: true}, "old"), exit.CodeUsage, "not confirmed")
 	s.check(run(importer.CopyOptions{Overwrite: true, DryRun: true}, "old"))
+	admintest.ExpectExit(t, run(importer.CopyOptions{Merge: true}, "old"), exit.CodeNo, "keeps another version of 1 key")
 	s.check(run(importer.CopyOptions{Overwrite: true, Confirmed: true}, "new"))
+	s.check(run(importer.CopyOptions{Merge: true}, "new"))
 }
 
 // onWriting acts when an export begins to write.
@@ -57,6 +59,6 @@ func TestAnExportFailsIfAClientOfTheTargetWritesAKeyFirst(t *testing.T) {
 	s.do(from.Redis, "set k ours")
 	r := &Export{Cluster: from.Admin, Terminal: onWriting{&admintest.Terminal{}, func() { s.do(s.redis, "set k theirs") }}}
 	result, err := r.Run(t.Context(), connection)
-	admintest.ExpectExit(t, cmp.Or(err, result.Check()), exit.CodeNo, "the target keeps 1 key")
+	admintest.ExpectExit(t, cmp.Or(err, result.Check()), exit.CodeNo, "another version of 1 key, such as k in database 0")
 	s.equal(s.do(s.redis, "get k"), "theirs")
 }

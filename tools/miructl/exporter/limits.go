@@ -19,6 +19,8 @@ const (
 	memoryFactor = 4
 	// scanCount is about how many keys of the target one SCAN looks at.
 	scanCount = 1000
+	// compareInflight bounds the concurrent requests to the cluster while kept keys are compared.
+	compareInflight = 256
 	// clockTolerance is how far the clocks of the target and the cluster may be from this machine's.
 	clockTolerance = 5 * time.Second
 	// maxExamples is the maximum number of key names that are shown when keys have changed during the export.

@@ -255,11 +255,12 @@ func (m *Mirror) compareWithLibraries(ctx context.Context, keys []Key, compared 
 	if err != nil {
 		return nil, err
 	}
-	ofKeys, err := m.comparePages(ctx, keys, compared)
+	ofKeys, err := m.CompareKeys(ctx, keys, compared)
 	return append(ofLibraries, ofKeys...), err
 }
 
-func (m *Mirror) comparePages(ctx context.Context, keys []Key, compared *atomic.Int64) (all []Mismatch, err error) {
+// CompareKeys is like [Mirror.Compare] without the libraries. It counts the keys in "compared".
+func (m *Mirror) CompareKeys(ctx context.Context, keys []Key, compared *atomic.Int64) (all []Mismatch, err error) {
 	err = m.eachPage(keys, func(d mirrorDatabase, names []string) error {
 		found, err := d.compare(ctx, names)
 		all = append(all, found...)

@@ -42,6 +42,8 @@ type MirrorResult struct {
 	// Repaired counts the keys and libraries that were changed to match Redis. That includes those in Deleted, which
 	// were removed from the cluster because Redis lacks them.
 	Repaired, Deleted int
+	// Attempted lists what differed before a repair.
+	Attempted []Mismatch
 	// Mismatches lists what still differs at the end of the run, after any repair.
 	Mismatches []Mismatch
 	// SourceChanged says that Redis was written to during the comparison.
@@ -118,7 +120,7 @@ func (r *MirrorCheck) Run(ctx context.Context, source *Redis) (result MirrorResu
 				return err
 			}
 			result.Repaired, result.Deleted = len(found)-len(left), max(0, CountSurplus(found)-CountSurplus(left))
-			found = left
+			result.Attempted, found = found, left
 		} else {
 			result.SourceChanged, result.unknown = source.Changed(ctx)
 		}
