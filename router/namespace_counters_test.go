@@ -40,10 +40,13 @@ func openNamespace(t *testing.T, shop *pdpb.Namespace) (*livetest.Fixture, func(
 func countScans(h *livetest.Fixture, refusal *kvpb.Response) *atomic.Int64 {
 	var pages atomic.Int64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		if r.GetScanPage() != nil {
+		if r.GetScanPage() != nil || r.GetPinPage().GetPage() != nil {
 			pages.Add(1)
 		}
-		return proto.CloneOf(refusal), refusal != nil && r.GetCounters() != nil
+		if refusal.GetCounters() != nil && r.GetPinPage().GetCountedNamespace() != nil {
+			return &kvpb.Response{Answer: &kvpb.Response_PinPage{PinPage: &kvpb.ScanPageResponse{Counters: refusal.GetCounters()}}}, true
+		}
+		return proto.CloneOf(refusal), refusal != nil && (r.GetCounters() != nil || r.GetPinPage().GetCountedNamespace() != nil)
 	})
 	return &pages
 }

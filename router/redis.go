@@ -22,7 +22,7 @@ func (r *Router) openRedis(port calls.Port, registry *prometheus.Registry) (fron
 	if err != nil {
 		return nil, err
 	}
-	store := redisStore{calls: r.calls, scanner: r.scanner}
+	store := redisStore{calls: r.calls, scanner: r.scanner, kv: r.kv}
 	var combined *resp.Combined
 	if r.config.LocalStore != nil && r.ceiling != nil {
 		combined = &resp.Combined{MaxOverdraftBytes: r.ceiling.MaxBytes()}
@@ -33,7 +33,7 @@ func (r *Router) openRedis(port calls.Port, registry *prometheus.Registry) (fron
 		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Pipelines: r.config.RedisPipelines, Namespace: port.Namespace,
 		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh, Claims: &r.claims, Memory: r.accounts, Combined: combined,
 		Recorder: r.recorder, ShardOf: store.shardOf, OpenKill: r.config.AdminActions, Feed: r.watches.Follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
-		LastCounts: r.lastCounts, TLS: encryption, Size: r.keyCounts.Size, Removals: r.evictor.Removals, Counters: r.scanner.ReadCounters,
+		LastCounts: r.lastCounts, TLS: encryption, Size: r.keyCounts.Size, Removals: r.evictor.Removals,
 		SlowRequest: r.config.SlowRequest,
 	})
 	if err != nil {

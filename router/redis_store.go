@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/api/kv"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/request/scan"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -22,6 +23,7 @@ import (
 type redisStore struct {
 	calls   *calls.Runner
 	scanner *scan.Scanner
+	kv      *kv.Service
 }
 
 // Start sends a request with the default timeout, because the Redis protocol has no deadlines.
@@ -71,6 +73,20 @@ func (s redisStore) StartWait(ctx context.Context, key []byte, seen uint64, resp
 // Scan passes the records of all shards to the callback, in key order, until the callback returns false.
 func (s redisStore) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
 	return s.scanner.Each(ctx, r, yield)
+}
+
+// ListKeys passes the keys of the ranges to the callback, as they were at one moment.
+func (s redisStore) ListKeys(ctx context.Context, ranges []keyspace.Range, limit int, yield func(*kvpb.Record) bool) error {
+	return s.kv.EachOfOneState(ctx, ranges, &kvpb.ScanRequest{KeysOnly: true, Limit: uint64(limit)}, yield)
+}
+
+// CountKeys returns the size of a namespace's database at one moment. One shard needs no snapshot for that.
+func (s redisStore) CountKeys(ctx context.Context, db keyspace.Keyspace) (int64, error) {
+	if db.Namespace.Spread {
+		return s.kv.CountOfOneState(ctx, db)
+	}
+	got := s.scanner.ReadCounters(context.Background(), db.Namespace)[0]
+	return int64(got.Counters[db.DB].Keys), got.Err
 }
 
 // Flush deletes all keys of the ranges at one moment.

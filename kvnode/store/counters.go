@@ -35,5 +35,9 @@ func (r *Request) readCounters() {
 		err = errReplyBudgetFull
 	}
 	r.found = &kvpb.Response{Answer: &kvpb.Response_Counters{Counters: counters}}
+	// A flush that has come since the read was confirmed may have deleted some of the keys.
+	if slices.ContainsFunc(r.blockers(), func(b fsm.Blocker) bool { return b.Part.IsFlush }) {
+		r.found = kvpb.ErrorResponse(busy(r.shard(), 1, "shard %v is flushing the namespace", r.shard()))
+	}
 	r.finishRead(err)
 }

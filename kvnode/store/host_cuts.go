@@ -174,7 +174,8 @@ func isReadOfPin(call *kvpb.Request) bool {
 	get := call.GetPinGet().GetGet()
 	switch code := collection.CodeOf(get.GetOp()); {
 	case get == nil:
-		return call.GetPinPage().GetPage() != nil || call.GetPinPage().GetChangedAfter() != nil
+		ask := call.GetPinPage()
+		return ask.GetPage() != nil || ask.GetChangedAfter() != nil || len(ask.GetCountedNamespace()) > 0
 	case len(get.Op) > 0:
 		return code.Known() && !code.Writes()
 	}
@@ -196,9 +197,13 @@ func (r *Request) readPinPage() {
 	}
 	var page *kvpb.ScanPageResponse
 	var err error
-	if ask := r.Call.GetPinPage(); ask.Page != nil {
+	switch ask := r.Call.GetPinPage(); {
+	case ask.Page != nil:
 		page, err = r.readPage(r.pin.FixedView(), ask.Page, readTime{shard: r.pin.TimeMs(), leader: r.pin.TimeMs()})
-	} else {
+	case len(ask.CountedNamespace) > 0:
+		page = &kvpb.ScanPageResponse{}
+		page.Counters, err = fsm.ReadCounters(r.pin.FixedView(), &kvpb.CountersRequest{Namespaces: [][]byte{ask.CountedNamespace}})
+	default:
 		page, err = r.pin.ReadChanged(ask.ChangedAfter, func(bytes int) bool { return r.reserveReply(recordOverhead + bytes) })
 	}
 	if errors.Is(err, errReplyBudgetFull) || errors.Is(err, fsm.ErrNoRoom) {

@@ -7472,7 +7472,9 @@ type ScanPageResponse struct {
 	Edits   []*CollectionEdit `protobuf:"bytes,30,rep,name=edits,proto3" json:"edits,omitempty"`
 	Reached *FeedPosition     `protobuf:"bytes,31,opt,name=reached,proto3" json:"reached,omitempty"`
 	// With with_stamps: one for each shard of the page.
-	Stamps        []*PageStamp `protobuf:"bytes,32,rep,name=stamps,proto3" json:"stamps,omitempty"`
+	Stamps []*PageStamp `protobuf:"bytes,32,rep,name=stamps,proto3" json:"stamps,omitempty"`
+	// With counted_namespace.
+	Counters      *CountersResponse `protobuf:"bytes,33,opt,name=counters,proto3" json:"counters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7559,6 +7561,13 @@ func (x *ScanPageResponse) GetReached() *FeedPosition {
 func (x *ScanPageResponse) GetStamps() []*PageStamp {
 	if x != nil {
 		return x.Stamps
+	}
+	return nil
+}
+
+func (x *ScanPageResponse) GetCounters() *CountersResponse {
+	if x != nil {
+		return x.Counters
 	}
 	return nil
 }
@@ -10902,9 +10911,11 @@ type PinPageRequest struct {
 	// Instead of page, from feature level 8: as in CutChangesRequest.
 	ChangedAfter *CutPosition `protobuf:"bytes,4,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`
 	// As in CutStepRequest.
-	Owner         uint64 `protobuf:"fixed64,5,opt,name=owner,proto3" json:"owner,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Owner uint64 `protobuf:"fixed64,5,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Instead of page: the prefix of a namespace whose counters are wanted. An older store finds the request invalid.
+	CountedNamespace []byte `protobuf:"bytes,6,opt,name=counted_namespace,json=countedNamespace,proto3" json:"counted_namespace,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PinPageRequest) Reset() {
@@ -10970,6 +10981,13 @@ func (x *PinPageRequest) GetOwner() uint64 {
 		return x.Owner
 	}
 	return 0
+}
+
+func (x *PinPageRequest) GetCountedNamespace() []byte {
+	if x != nil {
+		return x.CountedNamespace
+	}
+	return nil
 }
 
 // PinGetRequest is a get from the snapshot that a store took of a shard for a cut.
@@ -13951,7 +13969,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aTargets\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\x04R\x06shards\x12 \n" +
 	"\vgenerations\x18\x02 \x03(\rR\vgenerations\x12\x1a\n" +
-	"\bversions\x18\x03 \x03(\x04R\bversions\"\xbc\x02\n" +
+	"\bversions\x18\x03 \x03(\x04R\bversions\"\xf9\x02\n" +
 	"\x10ScanPageResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.miruvor.kv.v1.RecordR\arecords\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
@@ -13960,7 +13978,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bleft_out\x18\x05 \x03(\x04R\aleftOut\x123\n" +
 	"\x05edits\x18\x1e \x03(\v2\x1d.miruvor.kv.v1.CollectionEditR\x05edits\x125\n" +
 	"\areached\x18\x1f \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\x120\n" +
-	"\x06stamps\x18  \x03(\v2\x18.miruvor.kv.v1.PageStampR\x06stamps\"k\n" +
+	"\x06stamps\x18  \x03(\v2\x18.miruvor.kv.v1.PageStampR\x06stamps\x12;\n" +
+	"\bcounters\x18! \x01(\v2\x1f.miruvor.kv.v1.CountersResponseR\bcounters\"k\n" +
 	"\tPageStamp\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -14209,13 +14228,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bposition\x18\x04 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\bposition\x12\x1a\n" +
 	"\bconflict\x18\x05 \x01(\bR\bconflict\x12)\n" +
 	"\x05gates\x18\n" +
-	" \x03(\v2\x13.miruvor.kv.v1.GateR\x05gates\"\xc3\x01\n" +
+	" \x03(\v2\x13.miruvor.kv.v1.GateR\x05gates\"\xf0\x01\n" +
 	"\x0ePinPageRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x122\n" +
 	"\x04page\x18\x03 \x01(\v2\x1e.miruvor.kv.v1.ScanPageRequestR\x04page\x12?\n" +
 	"\rchanged_after\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.CutPositionR\fchangedAfter\x12\x14\n" +
-	"\x05owner\x18\x05 \x01(\x06R\x05owner\"z\n" +
+	"\x05owner\x18\x05 \x01(\x06R\x05owner\x12+\n" +
+	"\x11counted_namespace\x18\x06 \x01(\fR\x10countedNamespace\"z\n" +
 	"\rPinGetRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12+\n" +
@@ -14844,213 +14864,214 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	121, // 109: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
 	105, // 110: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
 	95,  // 111: miruvor.kv.v1.ScanPageResponse.stamps:type_name -> miruvor.kv.v1.PageStamp
-	104, // 112: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	101, // 113: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	98,  // 114: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	103, // 115: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	99,  // 116: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	159, // 117: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 118: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 119: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 120: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	105, // 121: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	163, // 122: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	108, // 123: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
-	107, // 124: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
-	105, // 125: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	88,  // 126: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	118, // 127: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	129, // 128: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	163, // 129: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	105, // 130: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	118, // 131: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	13,  // 132: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	121, // 133: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	105, // 134: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	88,  // 135: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	4,   // 136: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	126, // 137: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	125, // 138: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	125, // 139: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	126, // 140: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	5,   // 141: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
-	129, // 142: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	164, // 143: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
-	129, // 144: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	37,  // 145: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	78,  // 146: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	80,  // 147: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	135, // 148: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	11,  // 149: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	38,  // 150: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	79,  // 151: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	81,  // 152: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	136, // 153: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	140, // 154: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	139, // 155: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	163, // 156: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	6,   // 157: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	139, // 158: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	105, // 159: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	129, // 160: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	92,  // 161: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	118, // 162: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	14,  // 163: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	148, // 164: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	7,   // 165: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
-	149, // 166: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	165, // 167: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	152, // 168: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	14,  // 169: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	16,  // 170: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	18,  // 171: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	20,  // 172: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	92,  // 173: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	22,  // 174: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	24,  // 175: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	26,  // 176: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	28,  // 177: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	37,  // 178: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	96,  // 179: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	33,  // 180: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	43,  // 181: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	106, // 182: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	46,  // 183: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	54,  // 184: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	57,  // 185: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	61,  // 186: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	58,  // 187: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	63,  // 188: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	66,  // 189: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	71,  // 190: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	83,  // 191: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	86,  // 192: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	68,  // 193: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	141, // 194: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	143, // 195: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	144, // 196: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	127, // 197: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	130, // 198: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	145, // 199: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	146, // 200: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
-	151, // 201: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	159, // 202: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	15,  // 203: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	17,  // 204: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	19,  // 205: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	21,  // 206: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	94,  // 207: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	23,  // 208: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	25,  // 209: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	27,  // 210: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	29,  // 211: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	38,  // 212: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	97,  // 213: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	34,  // 214: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	45,  // 215: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	109, // 216: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	49,  // 217: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	55,  // 218: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	59,  // 219: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	62,  // 220: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	59,  // 221: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	64,  // 222: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	67,  // 223: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	72,  // 224: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	84,  // 225: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	87,  // 226: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	70,  // 227: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	142, // 228: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	94,  // 229: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	15,  // 230: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	125, // 231: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	131, // 232: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	150, // 233: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	147, // 234: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
-	155, // 235: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
-	153, // 236: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	154, // 237: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	8,   // 238: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	9,   // 239: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	158, // 240: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	165, // 241: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	162, // 242: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	65,  // 243: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	129, // 244: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	161, // 245: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	159, // 246: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	163, // 247: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	165, // 248: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	166, // 249: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	14,  // 250: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	16,  // 251: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	18,  // 252: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	20,  // 253: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	22,  // 254: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	24,  // 255: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	26,  // 256: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	28,  // 257: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	30,  // 258: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	37,  // 259: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	43,  // 260: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	88,  // 261: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	90,  // 262: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	98,  // 263: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	100, // 264: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	110, // 265: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	112, // 266: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	113, // 267: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	114, // 268: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	116, // 269: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	122, // 270: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	119, // 271: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	123, // 272: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	76,  // 273: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	78,  // 274: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	80,  // 275: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	127, // 276: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	134, // 277: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	130, // 278: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	132, // 279: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
-	156, // 280: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	156, // 281: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	15,  // 282: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	17,  // 283: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	19,  // 284: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	21,  // 285: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	23,  // 286: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	25,  // 287: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	27,  // 288: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	29,  // 289: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	31,  // 290: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	38,  // 291: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	45,  // 292: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	89,  // 293: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	91,  // 294: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	99,  // 295: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	102, // 296: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	111, // 297: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	31,  // 298: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	89,  // 299: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	115, // 300: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	117, // 301: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	89,  // 302: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	120, // 303: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	124, // 304: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	77,  // 305: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	79,  // 306: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	81,  // 307: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	128, // 308: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	137, // 309: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	131, // 310: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	133, // 311: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
-	157, // 312: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	157, // 313: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	282, // [282:314] is the sub-list for method output_type
-	250, // [250:282] is the sub-list for method input_type
-	250, // [250:250] is the sub-list for extension type_name
-	250, // [250:250] is the sub-list for extension extendee
-	0,   // [0:250] is the sub-list for field type_name
+	70,  // 112: miruvor.kv.v1.ScanPageResponse.counters:type_name -> miruvor.kv.v1.CountersResponse
+	104, // 113: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	101, // 114: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	98,  // 115: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	103, // 116: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	99,  // 117: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	159, // 118: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 119: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 120: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 121: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	105, // 122: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	163, // 123: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	108, // 124: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
+	107, // 125: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
+	105, // 126: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	88,  // 127: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	118, // 128: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	129, // 129: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	163, // 130: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	105, // 131: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	118, // 132: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	13,  // 133: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	121, // 134: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	105, // 135: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	88,  // 136: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	4,   // 137: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	126, // 138: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	125, // 139: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	125, // 140: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	126, // 141: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	5,   // 142: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
+	129, // 143: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	164, // 144: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	129, // 145: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	37,  // 146: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	78,  // 147: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	80,  // 148: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	135, // 149: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	11,  // 150: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	38,  // 151: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	79,  // 152: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	81,  // 153: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	136, // 154: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	140, // 155: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	139, // 156: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	163, // 157: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	6,   // 158: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	139, // 159: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	105, // 160: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	129, // 161: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	92,  // 162: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	118, // 163: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	14,  // 164: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	148, // 165: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	7,   // 166: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
+	149, // 167: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	165, // 168: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	152, // 169: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	14,  // 170: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	16,  // 171: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	18,  // 172: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	20,  // 173: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	92,  // 174: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	22,  // 175: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	24,  // 176: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	26,  // 177: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	28,  // 178: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	37,  // 179: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	96,  // 180: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	33,  // 181: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	43,  // 182: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	106, // 183: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	46,  // 184: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	54,  // 185: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	57,  // 186: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	61,  // 187: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	58,  // 188: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	63,  // 189: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	66,  // 190: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	71,  // 191: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	83,  // 192: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	86,  // 193: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	68,  // 194: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	141, // 195: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	143, // 196: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	144, // 197: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	127, // 198: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	130, // 199: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	145, // 200: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	146, // 201: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
+	151, // 202: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	159, // 203: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	15,  // 204: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	17,  // 205: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	19,  // 206: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	21,  // 207: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	94,  // 208: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	23,  // 209: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	25,  // 210: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	27,  // 211: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	29,  // 212: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	38,  // 213: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	97,  // 214: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	34,  // 215: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	45,  // 216: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	109, // 217: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	49,  // 218: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	55,  // 219: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	59,  // 220: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	62,  // 221: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	59,  // 222: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	64,  // 223: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	67,  // 224: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	72,  // 225: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	84,  // 226: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	87,  // 227: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	70,  // 228: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	142, // 229: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	94,  // 230: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	15,  // 231: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	125, // 232: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	131, // 233: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	150, // 234: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	147, // 235: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
+	155, // 236: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	153, // 237: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	154, // 238: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	8,   // 239: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	9,   // 240: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	158, // 241: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	165, // 242: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	162, // 243: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	65,  // 244: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	129, // 245: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	161, // 246: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	159, // 247: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	163, // 248: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	165, // 249: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	166, // 250: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	14,  // 251: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	16,  // 252: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	18,  // 253: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	20,  // 254: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	22,  // 255: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	24,  // 256: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	26,  // 257: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	28,  // 258: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	30,  // 259: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	37,  // 260: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	43,  // 261: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	88,  // 262: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	90,  // 263: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	98,  // 264: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	100, // 265: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	110, // 266: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	112, // 267: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	113, // 268: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	114, // 269: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	116, // 270: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	122, // 271: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	119, // 272: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	123, // 273: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	76,  // 274: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	78,  // 275: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	80,  // 276: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	127, // 277: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	134, // 278: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	130, // 279: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	132, // 280: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
+	156, // 281: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	156, // 282: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	15,  // 283: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	17,  // 284: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	19,  // 285: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	21,  // 286: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	23,  // 287: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	25,  // 288: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	27,  // 289: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	29,  // 290: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	31,  // 291: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	38,  // 292: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	45,  // 293: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	89,  // 294: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	91,  // 295: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	99,  // 296: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	102, // 297: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	111, // 298: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	31,  // 299: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	89,  // 300: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	115, // 301: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	117, // 302: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	89,  // 303: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	120, // 304: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	124, // 305: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	77,  // 306: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	79,  // 307: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	81,  // 308: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	128, // 309: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	137, // 310: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	131, // 311: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	133, // 312: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
+	157, // 313: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	157, // 314: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	283, // [283:315] is the sub-list for method output_type
+	251, // [251:283] is the sub-list for method input_type
+	251, // [251:251] is the sub-list for extension type_name
+	251, // [251:251] is the sub-list for extension extendee
+	0,   // [0:251] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }

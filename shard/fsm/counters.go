@@ -131,7 +131,7 @@ func (m *Machine) IsCounted() bool { return m.counters.cursor == keys.CountedAll
 //
 // The response is empty while the shard is still scanning old data to build its counters. A finished scan never
 // starts again, so the counters cannot become incomplete during the call.
-func ReadCounters(view engine.View, r *kvpb.CountersRequest) (*kvpb.CountersResponse, error) {
+func ReadCounters(view getter, r *kvpb.CountersRequest) (*kvpb.CountersResponse, error) {
 	cursor, err := readCursor(view)
 	if err != nil || cursor != keys.CountedAll {
 		return &kvpb.CountersResponse{}, err

@@ -44,6 +44,9 @@ func (s *Store) Cut(as ident.StoreID, r *kvpb.Request) *kvpb.Response {
 			return got
 		}
 		return &kvpb.Response{Answer: &kvpb.Response_PinGet{PinGet: got.GetGet()}}
+	case len(page.CountedNamespace) > 0:
+		got := p.store.Do(&kvpb.Request{Call: &kvpb.Request_Counters{Counters: &kvpb.CountersRequest{Namespaces: [][]byte{page.CountedNamespace}}}})
+		return &kvpb.Response{Answer: &kvpb.Response_PinPage{PinPage: &kvpb.ScanPageResponse{Counters: got.GetCounters()}}}
 	case page.Page != nil:
 		got := p.store.Do(&kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: page.Page}})
 		return &kvpb.Response{Answer: &kvpb.Response_PinPage{PinPage: got.GetScanPage()}}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -19,12 +20,12 @@ type walks struct {
 	release chan struct{}
 }
 
-func (w *walks) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
+func (w *walks) ListKeys(ctx context.Context, ranges []keyspace.Range, limit int, yield func(*kvpb.Record) bool) error {
 	if w.begun.Add(1) == 1 {
 		close(w.reached)
 		<-w.release
 	}
-	return w.Store.Scan(ctx, r, yield)
+	return w.Store.ListKeys(ctx, ranges, limit, yield)
 }
 
 // One scan runs at a time, and no count is older than its request.

@@ -78,13 +78,13 @@ func runRandomKey(l *listing, w *wire.Writer, _ [][]byte) {
 }
 
 func (l *listing) randomKey() ([]byte, error) {
-	first, err := l.keysOf(keyRange{limit: 1})
+	first, err := l.keysOf(keyRange{limit: 1, oneState: true}) // Other scans can miss a key that is being renamed.
 	if err != nil || len(first) == 0 {
 		return nil, err
 	}
 	last, err := l.keysOf(keyRange{limit: 1, reverse: true})
 	if err != nil || len(last) == 0 {
-		return nil, err
+		return first[0], err
 	}
 	picked, err := l.beside(between(first[0], last[0]), rand.N(2) == 0)
 	if picked == nil {

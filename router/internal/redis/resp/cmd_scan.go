@@ -112,14 +112,16 @@ func (l *listing) walk(r keyRange, o commands.ScanOptions) (scanPage, error) {
 	return page, err
 }
 
-// runKeys serves KEYS. The reply is buffered, so its size is limited.
+// runKeys serves KEYS, with the keys of one moment. The reply is buffered, so its size is limited.
 func runKeys(l *listing, w *wire.Writer, args [][]byte) {
 	c := l.conn
 	pattern := glob.Pattern(args[1])
 	var keys [][]byte
 	size, tooMuch := 0, false
 	defer func() { c.server.budget.Release(budget.Cost(size)) }()
-	err := l.scan(rangeOf(pattern), func(key []byte, _ collection.Type) bool {
+	r := rangeOf(pattern)
+	r.oneState = true
+	err := l.scan(r, func(key []byte, _ collection.Type) bool {
 		if !pattern.All() && !pattern.Matches(key) {
 			return true
 		}

@@ -53,9 +53,6 @@ type Config struct {
 	// Size estimates the number of keys in a namespace, for INFO. If ctx ends before a new count is ready, Size
 	// returns the previous count. If the field is nil, INFO shows no keys.
 	Size func(ctx context.Context, n guard.Namespace) keycount.Size
-	// Counters reads the key counts that shards keep for a namespace, so that DBSIZE needs no scan. If it is nil,
-	// DBSIZE scans the keys, as it always does in the root namespace.
-	Counters guard.ReadCounters
 	// Removals asks the shards how many keys of a namespace were evicted, and how many have expired. If ctx ends
 	// first, it returns the totals known so far. If the field is nil, INFO shows zero for both.
 	Removals func(ctx context.Context, n guard.Namespace) (evicted, expired uint64)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -33,6 +34,10 @@ func (e *endless) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvp
 	case <-e.release:
 		return e.Store.Scan(ctx, r, yield)
 	}
+}
+
+func (e *endless) ListKeys(ctx context.Context, _ []keyspace.Range, _ int, yield func(*kvpb.Record) bool) error {
+	return e.Scan(ctx, &kvpb.ScanRequest{KeysOnly: true}, yield)
 }
 
 // A client that times out and reconnects must not leak one of the router's few scan slots.

@@ -34,6 +34,8 @@ type keyRange struct {
 	start, end []byte // The range is [start, end). If either is empty, that side has no bound.
 	reverse    bool
 	limit      int // how many keys are probably needed; zero means all
+	// oneState asks for the keys of one moment, and excludes "reverse". A job has that anyway, by its commit.
+	oneState bool
 }
 
 // visitFunc is called for each key of a scan. It returns false to stop the scan.
@@ -51,11 +53,33 @@ func (l *listing) scan(r keyRange, visit visitFunc) error {
 		return l.scanInJob(spans, r, func(full []byte, t collection.Type) bool { return visit(l.database.Name(full), t) })
 	}
 	return l.conn.whileConnected(func(ctx context.Context) error {
-		return l.scanSpans(ctx, spans, r, func(record *kvpb.Record) bool {
+		each := func(record *kvpb.Record) bool {
 			l.conn.noticeKey(record.Key)
 			return visit(l.database.Name(record.Key), collection.Type(record.Type))
-		})
+		}
+		if r.oneState {
+			return l.scanOneState(ctx, spans, r.limit, each)
+		}
+		return l.scanSpans(ctx, spans, r, each)
 	})
+}
+
+// scanOneState is like scanSpans, but visits the keys that existed at one moment.
+func (l *listing) scanOneState(ctx context.Context, spans []guard.Span, limit int, visit func(*kvpb.Record) bool) error {
+	ranges := l.ownRanges(spans)
+	if len(ranges) == 0 {
+		return nil
+	}
+	return explainState(l.conn.server.config.Store.ListKeys(ctx, ranges, limit, visit))
+}
+
+// explainState adds the remedy to the error of a read that has got no snapshot, or has lost it.
+func explainState(err error) error {
+	d := kvpb.DetailOf(err)
+	if d.GetReason() != kvpb.Reason_REASON_CUT_LOST && d.GetReason() != kvpb.Reason_REASON_QUOTA_EXCEEDED {
+		return err
+	}
+	return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the keys could not be read at one moment (%s): try again, or use SCAN", d.Message)
 }
 
 // scanSpans visits the stored keys in the given sorted spans. The keys include their database prefix. Of r, only the
@@ -121,7 +145,7 @@ func rangesOf(spans []guard.Span) (ranges []keyspace.Range) {
 	return ranges
 }
 
-// count counts the keys that the user may read. In database 0 of the root namespace, concurrent calls by users who
+// count counts the keys that the user may read, at one moment. In database 0 of the root namespace, concurrent calls by users who
 // may read all keys can share one scan.
 func (l *listing) count() (n int64, err error) {
 	spans, d := l.conn.caller.Readable(l.name)
@@ -132,12 +156,12 @@ func (l *listing) count() (n int64, err error) {
 		return n, err
 	}
 	if l.job != nil || l.database.Keyspace != (keyspace.Keyspace{}) || !spans[0].All() {
-		err = l.scan(keyRange{}, counting(&n))
+		err = l.scan(keyRange{oneState: true}, counting(&n))
 		return n, err
 	}
 	err = l.conn.whileConnected(func(ctx context.Context) (err error) {
 		n, err = l.conn.server.keyCounter.count(guard.Trusted(ctx), func(ctx context.Context) (n int64, err error) {
-			err = l.scanSpans(ctx, []guard.Span{{}}, keyRange{}, func(*kvpb.Record) bool { n++; return true })
+			err = l.scanOneState(ctx, []guard.Span{{}}, 0, func(*kvpb.Record) bool { n++; return true })
 			return n, err
 		})
 		return err
@@ -149,16 +173,14 @@ func (l *listing) count() (n int64, err error) {
 // It returns ErrNoCounters in any of these cases:
 //   - The command runs in a job, whose uncommitted writes must be counted too.
 //   - The database is in the root namespace.
-//   - Config.Counters is nil.
 //   - The user may read only some of the keys.
 func (l *listing) readCounter(readable guard.Spans) (int64, error) {
-	k, read := l.database.Keyspace, l.conn.server.config.Counters
-	if l.job != nil || k.Namespace.IsRoot() || read == nil || !readable.Covers(spansOf(k)) {
+	k := l.database.Keyspace
+	if l.job != nil || k.Namespace.IsRoot() || !readable.Covers(spansOf(k)) {
 		return 0, guard.ErrNoCounters
 	}
-	// Pass a context without a deadline. The router then applies its default timeout.
-	counters := read(context.Background(), k.Namespace)[0]
-	return int64(counters.Counters[k.DB].Keys), counters.Err
+	n, err := l.conn.server.config.Store.CountKeys(l.conn.ctx, k)
+	return n, explainState(err)
 }
 
 func counting(n *int64) visitFunc {

@@ -15,6 +15,12 @@ type Store interface {
 	execute.Store
 	// Scan passes records to the callback in key order, until the callback returns false.
 	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
+	// ListKeys is like Scan for the keys of ascending ranges, but shows them as they were at one moment. A limit of zero
+	// means all.
+	ListKeys(ctx context.Context, ranges []keyspace.Range, limit int, yield func(*kvpb.Record) bool) error
+	// CountKeys returns how many keys a database of a namespace had at one moment, without a scan. It checks no
+	// permissions. The error is guard.ErrNoCounters if a scan is needed.
+	CountKeys(ctx context.Context, db keyspace.Keyspace) (int64, error)
 	// Flush deletes all keys of the ranges at one moment, however many they are. It checks no permissions.
 	Flush(ctx context.Context, ranges []keyspace.Range) *kvpb.ErrorDetail
 	// StartInternal sends a request like Start, but leaves all permission checks to the caller. This lets the scripts

@@ -96,7 +96,8 @@ func rowsOverShards() []row {
 	return []row{
 		{in: spreadTenant, of: scanning, grows: by{stores: requests | raft, shards: work}, why: merged},
 		{in: rootTenant, of: `DBSIZE`, grows: by{stores: requests | raft, shards: work}, why: merged},
-		{in: spreadTenant, of: counting + `| set k v; INFO`, grows: by{stores: requests | checks, shards: work}, why: "Each store sums up its shards."},
+		{in: spreadTenant, of: `DBSIZE`, grows: by{shards: requests, stores: checks}, why: "Each shard is pinned, and gives its counters."},
+		{in: spreadTenant, of: `INFO keyspace | set k v; INFO`, grows: by{stores: requests | checks, shards: work}, why: "Each store sums up its shards."},
 		{
 			in: rootTenant, of: `Load/CountNamespace name:"spread"`,
 			grows: by{stores: requests | checks, shards: work}, why: "Each store sums up its shards.",

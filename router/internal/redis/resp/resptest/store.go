@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/fsmtest"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -168,6 +169,21 @@ func (s *Store) Scan(_ context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Re
 		}
 	}
 	return nil
+}
+
+func (s *Store) ListKeys(_ context.Context, ranges []keyspace.Range, limit int, yield func(*kvpb.Record) bool) error {
+	for _, r := range ranges {
+		for _, record := range s.Data.Scan(&kvpb.ScanRequest{Start: r.Start, End: r.End, Limit: uint64(limit), KeysOnly: true}) {
+			if !yield(record) {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+func (s *Store) CountKeys(context.Context, keyspace.Keyspace) (int64, error) {
+	return 0, guard.ErrNoCounters
 }
 
 // Flush deletes key by key. The tests of package router cover the real steps.
