@@ -197,3 +197,7 @@ const maxFreezes = 64
 // maxTimerWork is the most work that one timer of an etcd counts for. A batch of Reaps that exceeded command.MaxOutput would
 // be rolled back each time, and a lease with many keys would never end. Changing it needs a new feature level.
 const maxTimerWork = command.MaxOutput / 2
+
+// flushStepKeys bounds the time for which one step of a flush occupies the applier. It decides outcomes, so a change needs
+// a new feature level.
+var flushStepKeys = threshold.Size{Normal: 512, Tiny: 1}

@@ -57,7 +57,7 @@ func (m *Machine) confirmFlush(flush *Part) effect.Outcome {
 // deleteFlushed takes one step of a committed flush, and reports whether its ranges are empty.
 func (m *Machine) deleteFlushed(p *Part) (done bool, err error) {
 	for start, end := range p.spans.From(p.emptyBelow) {
-		out, _, err := m.deleteFirst([]byte(start), []byte(end), flushStepKeys, maxDeletedBytes)
+		out, _, err := m.deleteFirst([]byte(start), []byte(end), flushStepKeys.Get(), maxDeletedBytes)
 		if err != nil || out.ResumeKey != "" {
 			p.emptyBelow = out.ResumeKey
 			return false, err
@@ -65,7 +65,3 @@ func (m *Machine) deleteFlushed(p *Part) (done bool, err error) {
 	}
 	return true, nil
 }
-
-// flushStepKeys bounds the time for which one step of a flush occupies the applier. It decides outcomes, so a change needs
-// a new feature level.
-const flushStepKeys = 512

@@ -25,7 +25,7 @@ func flushOf(id byte) command.Command {
 func TestAFlushHidesItsRangesUntilTheyAreEmpty(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		h := flushHarness(t)
-		for i := range 2*flushStepKeys + 1 {
+		for i := range 2*flushStepKeys.Get() + 1 {
 			h.do(plainPut(fmt.Sprint("b", i)))
 		}
 		h.do(plainPut("c"), plainPut("d"))

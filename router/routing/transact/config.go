@@ -62,3 +62,6 @@ const (
 	// smallest share that a shard gets.
 	minFetchBytes = 64 << 10
 )
+
+// flushPrepareShare is the share of an attempt's time that each round of TxnPrepare of a [Flush] may take.
+const flushPrepareShare = 4

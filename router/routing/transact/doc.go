@@ -11,13 +11,14 @@
 //	only reads                  two fetches; with locks if they fail (X12)  read.go
 //	compares a range            one entry, or locks in its shards (X36)     single.go, attempt.go
 //	is wide, or has many ranges the same steps, with more time (X50, X36)   wide.go
+//	deletes ranges of any size  locks, decide, many finishes (X62)          flush.go
 //	has lost its router         a question to its home, finish (X7, X9)     resolver.go
 //
 // config.go has the pauses, the limits, and the age at which a lock counts as abandoned.
 //
-// Txn and Resolver are state machines. Each takes the time, a route table and responses, and returns the requests to
+// Txn, Flush and Resolver are state machines. Each takes the time, a route table and responses, and returns the requests to
 // send. In a router, router/internal/request/dispatch sends them. The package has no goroutine, timer or socket, so
 // the simulator can run the same code.
 //
-// A Coordinator is safe for concurrent use. The types Txn, Resolver and Forgetter are not.
+// A Coordinator is safe for concurrent use. The types Txn, Flush, Resolver and Forgetter are not.
 package transact

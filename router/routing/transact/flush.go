@@ -230,6 +230,3 @@ func (f *Flush) finishPart(p *flushPart) {
 	p.finishAt, p.finishBy = time.Time{}, cmp.Or(p.finishBy, f.limit())
 	p.finish = f.send(&Step{Request: write.Finish(f.id, p.hash, f.decision), Hash: p.hash, Deadline: f.limit(), NoWait: true})
 }
-
-// flushPrepareShare is the share of an attempt's time that each of its two rounds of TxnPrepare may take.
-const flushPrepareShare = 4

@@ -161,6 +161,7 @@ func (r *Result) add(o *Result) {
 	r.Deltas += o.Deltas
 	r.Edits += o.Edits
 	r.Chains += o.Chains
+	r.Flushes += o.Flushes
 	r.RangeCommits += o.RangeCommits
 	r.RangeConflicts += o.RangeConflicts
 	r.RangeSnapshots += o.RangeSnapshots

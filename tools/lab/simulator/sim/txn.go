@@ -79,6 +79,7 @@ type TransactionCounts struct {
 	Chains int
 
 	RangeCommits, RangeConflicts  int // transactions whose scanned range was unchanged, and those whose range had changed
+	Flushes                       int // flushes that have committed
 	RangeSnapshots, HeldSnapshots int // clients' snapshots that were read, and those that had to hold writes back
 	CatchUps                      int // how often a snapshot and the later changes were compared with another snapshot
 	CommitEnds                    int // ends of commits at which a cache checked the sum

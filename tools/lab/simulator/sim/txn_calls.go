@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/cut"
 	"github.com/miruvor/miruvor/router/routing/transact"
@@ -19,6 +20,7 @@ import (
 // key. Every written value contains the number of its call, and shows whether it comes from ThenOps or from ElseOps.
 type bankCall struct {
 	inPieces bool // the transaction travels in pieces (X34)
+	flushes  bool // the range deletion is one transaction over all shards (X62)
 
 	number int
 	kind   callKind
@@ -135,7 +137,9 @@ func (b *bank) drawCall() *bankCall {
 	case x < 97:
 		return b.reading(keyScan, pick(b.World, b.accounts, b.notes))
 	}
-	return b.reading(rangeDeletion, b.notes)
+	c := b.reading(rangeDeletion, b.notes)
+	c.flushes = c.number%2 == 0 && b.releases.level >= level.Flushes
+	return c
 }
 
 // some draws the given number of distinct keys.

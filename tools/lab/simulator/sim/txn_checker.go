@@ -127,6 +127,9 @@ func (b *bank) stepsOf(c *bankCall) []*step {
 	s := c.answeredStep()
 	switch c.kind {
 	case keyScan, rangeDeletion:
+		if c.flushes {
+			break
+		}
 		var each []*step
 		for _, r := range s.reads {
 			each = append(each, &step{call: c, began: s.began, ended: s.ended, reads: []keyRead{r}})
@@ -244,7 +247,7 @@ func (b *bank) mayDelete(e *effect) bool {
 		case c.began > e.at, c.outcome == refused:
 			return false
 		case c.kind == rangeDeletion:
-			return open || e.at <= c.ended
+			return open || e.at <= c.ended || c.flushes // Another router may finish a flush.
 		}
 		return open && slices.ContainsFunc(c.txn.ThenOps, deletes)
 	})

@@ -192,6 +192,10 @@ func (r *router) serve(c *bankCall, respond func(*kvpb.Response)) {
 		step.Hash = partition.Of(write.TxnKey(c.txn))
 		r.launch(&flight{step: step, call: c, respond: respond})
 	case keyScan, rangeDeletion:
+		if c.flushes {
+			r.serveFlush(c, respond)
+			return
+		}
 		r.servePage(c, respond)
 	case backupCut:
 		r.serveCut(c, respond)

@@ -153,8 +153,10 @@ func (b *bank) announced(list *kvpb.Response) {
 			return
 		}
 		for _, item := range list.GetOpenTxns().GetTxns() {
-			b.counts.Adopted++
-			(&machineRun{router: r, machine: r.coordinator.Adopt(item)}).advance()
+			if resolver := r.coordinator.Adopt(item); resolver != nil {
+				b.counts.Adopted++
+				(&machineRun{router: r, machine: resolver}).advance()
+			}
 		}
 	})
 }
