@@ -161,6 +161,14 @@ func TestRecordsExpireByTheTimeOfThePin(t *testing.T) {
 	}
 }
 
+func TestReadersLeavePinsForAContinuousBackup(t *testing.T) {
+	x := newDeltaRig(t)
+	for cut := range uint64(4) {
+		x.cut(10 + cut)
+	}
+	x.must(heldDrainCall(9))
+}
+
 func TestPinsAreBoundedInNumberTimeAndByTheDisk(t *testing.T) {
 	x := newTxnRig(t, func(c *Config) { c.PinLifetime = time.Second })
 	var index uint64

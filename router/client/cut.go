@@ -35,7 +35,7 @@ type Cut struct {
 }
 
 // CreateCut takes a cut: a consistent snapshot of all keys, from which scans and dumps can read. It pauses all writes
-// briefly, and therefore needs the admin permission on all keys. The router gives up after 30 s or at the deadline of
+// briefly, and needs the read permission on all keys. The router gives up after 30 s or at the deadline of
 // ctx, whichever comes first.
 //
 // The cut uses disk space until [Client.ReleaseCut] is called. It expires if it is not read for 2 minutes.
@@ -70,7 +70,7 @@ func (c *Client) scanCut(ctx context.Context, r Range) iter.Seq2[Record, error] 
 	return renewing(ctx, c.scan(ctx, r, open), renewCutEvery, renew)
 }
 
-// ReleaseCut frees a snapshot that [Client.CreateCut] has taken. It needs the admin permission on all keys, and
+// ReleaseCut frees a snapshot that [Client.CreateCut] has taken. It needs the read permission on all keys, and
 // succeeds even if the snapshot no longer exists.
 func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
 	return c.callUnary(ctx, "release_cut", resumable, func(ctx context.Context, router kvpb.KVClient) error {

@@ -129,12 +129,16 @@ func (r *Replica) admit(ask *kvpb.CutStepRequest, now uint64) *kvpb.ErrorDetail 
 			held++
 		}
 	}
+	limit := maxPinsPerShard
+	if ask.HoldHistory {
+		limit += reservedPins
+	}
 	switch {
 	case ask.HoldHistory && r.host.Level() < level.Deltas:
 		return refusal.AboveLevel(r.shard, r.host.Level(), level.Deltas)
 	case r.attempt != nil:
 		return s.Lost(r.shard, "shard %v is taking part in another cut", r.shard)
-	case held >= maxPinsPerShard:
+	case held >= limit:
 		return s.Lost(r.shard, "store %v holds %d cuts already: wait for other backups to end", s.config.Store, held)
 	case s.config.DiskLow():
 		return s.Lost(r.shard, "the disk of store %v is almost full, and a cut keeps old values on it", s.config.Store)

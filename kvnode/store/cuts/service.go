@@ -16,6 +16,8 @@ const (
 	// maxPinsPerShard bounds the pins of a shard, and so the old data that a store keeps (B5). It allows
 	// two running backups, plus the leftover pins of two backups that were killed.
 	maxPinsPerShard = 4
+	// reservedPins are further ones for the delta and the base of a continuous backup, which readers must not crowd out.
+	reservedPins = 2
 	// cooldownFactor limits how often backups may pause a shard's writes (B5). After a pause of length T, the next
 	// pause must wait for cooldownFactor*T. For example, a pause of 250 ms can occur only once in 5 s.
 	cooldownFactor = 19

@@ -53,20 +53,28 @@ func newCuts(registry prometheus.Registerer) cuts {
 }
 
 var (
-	createCut  = cutRow[*kvpb.CreateCutRequest]("create_cut")
-	releaseCut = cutRow[*kvpb.ReleaseCutRequest]("release_cut")
+	createCut  = cutRow("create_cut", rightForCut)
+	releaseCut = cutRow("release_cut", func(*kvpb.ReleaseCutRequest) access.Right { return access.Read })
 )
 
-func cutRow[M interface{ SizeVT() int }](action string) calls.Row[M] {
+func cutRow[M interface{ SizeVT() int }](action string, right func(M) access.Right) calls.Row[M] {
 	return calls.Row[M]{
 		Action: action, Scope: calls.Anywhere, Cost: calls.CostOfMessage[M],
-		Ranges: func(M) []calls.Range { return []calls.Range{{Right: access.Admin}} },
+		Ranges: func(m M) []calls.Range { return []calls.Range{{Right: right(m)}} },
 		Audit:  func(M) *guard.Effect { return &guard.Effect{Target: guard.Span{}.String()} },
 	}
 }
 
-// CreateCut takes a snapshot of all shards at one moment. It pauses the writes of all users, so it needs admin
-// permission on all keys (B6).
+// rightForCut lets each reader of all keys make a backup (B6). A hold of the history changes the shards, and an urgent cut
+// ignores their limit on pauses.
+func rightForCut(r *kvpb.CreateCutRequest) access.Right {
+	if r.HoldHistory || r.Urgent || len(r.OnlyShardOf) > 0 {
+		return access.Admin
+	}
+	return access.Read
+}
+
+// CreateCut takes a snapshot of all shards at one moment.
 func (s *Service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *kvpb.CreateCutResponse, err error) {
 	call, d := createCut.Admit(ctx, s.calls, r)
 	if d != nil {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
@@ -18,6 +19,10 @@ import (
 var (
 	setMode      = calls.Row[*kvpb.SetModeRequest]{Action: "set_mode", Scope: calls.Anywhere, Administers: true, Audit: effectOfSetMode}
 	standbyWrite = calls.Row[*kvpb.StandbyWriteRequest]{Action: "standby_write", Scope: calls.WholeCluster, Administers: true}
+	// A backup of a standby reads the modes, so that needs no more rights than a cut.
+	readMode = calls.Row[*kvpb.SetModeRequest]{
+		Action: "set_mode", Scope: calls.Anywhere, Ranges: func(*kvpb.SetModeRequest) []calls.Range { return []calls.Range{{Right: access.Read}} },
+	}
 )
 
 // effectOfSetMode leaves out the standby mode, which the process that feeds a standby sets again and again.
@@ -30,7 +35,11 @@ func effectOfSetMode(r *kvpb.SetModeRequest) *guard.Effect {
 
 // SetMode sends a cluster mode, such as standby, to all shards (B12). The call is not atomic, and may be repeated.
 func (s *Service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.SetModeResponse, err error) {
-	call, d := setMode.Admit(ctx, s.calls, r)
+	row := &setMode
+	if r.Mode == nil && r.VersionFloor == 0 {
+		row = &readMode
+	}
+	call, d := row.Admit(ctx, s.calls, r)
 	if d != nil {
 		return nil, kvpb.Error(d)
 	}

@@ -178,10 +178,10 @@ func TestAnOldStoreEndsACutAtOnce(t *testing.T) {
 	})
 }
 
-func TestACutNeedsAdminAndItsTokenGrantsNothing(t *testing.T) {
+func TestACutNeedsTheRightToReadAllKeysAndItsTokenGrantsNothing(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		policy, tokens := &pdpb.AccessPolicy{Enabled: true}, map[string]string{}
-		for _, role := range []string{"admin", "readwrite", "none"} {
+		for _, role := range []string{"readonly", "readwrite", "none"} {
 			token, secret := access.NewToken("ci")
 			user := &pdpb.User{Name: "user-" + role, Tokens: []*pdpb.Secret{secret}}
 			if role != "none" {
@@ -195,22 +195,23 @@ func TestACutNeedsAdminAndItsTokenGrantsNothing(t *testing.T) {
 		playPins(h.Cluster)
 		as := func(role string) *client.Client { return h.Client(t, client.Options{Token: tokens[role]}) }
 
-		made, err := as("admin").CreateCut(t.Context())
+		made, err := as("readonly").CreateCut(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := scanPairs(t, as("readwrite"), client.Range{Cut: made.Token}); err != nil {
 			t.Errorf("a reader's scan: %v", err)
 		}
-		_, creating := as("readwrite").CreateCut(t.Context())
+		_, creating := as("none").CreateCut(t.Context())
+		_, holding := as("readwrite").CreateHeldCut(t.Context())
 		_, scanning := scanPairs(t, as("none"), client.Range{Cut: made.Token})
-		for call, err := range map[string]error{"create": creating, "scan": scanning, "release": as("readwrite").ReleaseCut(t.Context(), made.Token)} {
+		for call, err := range map[string]error{"create": creating, "hold": holding, "scan": scanning, "release": as("none").ReleaseCut(t.Context(), made.Token)} {
 			if err == nil || !strings.Contains(err.Error(), "PERMISSION_DENIED") {
 				t.Errorf("%s: %v", call, err)
 			}
 		}
 		logged, _ := os.ReadFile(audit)
-		if bytes.Count(logged, []byte(`"action":"create_cut"`)) != 2 || !bytes.Contains(logged, []byte(`"action":"release_cut"`)) {
+		if bytes.Count(logged, []byte(`"action":"create_cut"`)) != 3 || !bytes.Contains(logged, []byte(`"action":"release_cut"`)) {
 			t.Errorf("the audit log has %s", logged)
 		}
 	})
