@@ -276,12 +276,12 @@ func hasCuts(t *testing.T, bin string) bool {
 	return strings.Contains(string(help), "--cut")
 }
 
-// backsUpWithoutACut checks that a backup of the cluster's one key warns, and fails if it requires a cut.
+// backsUpWithoutACut checks that a backup of the cluster's one key is incomplete with --cut=auto, and otherwise fails.
 func (c *cluster) backsUpWithoutACut(warning string) {
 	c.t.Helper()
-	got := miructl(c.t, "", c.router.addr, "backup", "create", filepath.Join(c.t.TempDir(), "b"))
-	if got.code != 0 || !strings.Contains(got.out, "1 key") || !strings.Contains(got.out, "not one moment") || !strings.Contains(got.err, warning) {
+	got := miructl(c.t, "", c.router.addr, "backup", "create", "--cut=auto", filepath.Join(c.t.TempDir(), "b"))
+	if got.code != 7 || !strings.Contains(got.out, "1 key") || !strings.Contains(got.out, "not one moment") || !strings.Contains(got.err, warning) {
 		c.t.Errorf("want the warning %q: %+v", warning, got)
 	}
-	c.refuses(3, warning, "backup", "create", "--cut=require", filepath.Join(c.t.TempDir(), "b"))
+	c.refuses(3, warning, "backup", "create", filepath.Join(c.t.TempDir(), "b"))
 }

@@ -18,7 +18,7 @@ func TestEndToEndAContinuousBackupOutlivesLosses(t *testing.T) {
 	c.follower.spec.Args = c.words("backup follow @backup --every 300ms --users --endpoints " + c.pd.addr + recipient)
 	c.follower.start()
 	c.awaitDelta()
-	c.expect("backup follow @backup"+recipient, 1, "add --users")
+	c.expect("backup follow @backup --users=false"+recipient, 1, "leave out --users=false")
 	c.expect("backup create @backup", 1, "holds a continuous backup")
 
 	bases, _ := filepath.Glob(c.dir + "/backup/*/base-*")

@@ -70,5 +70,5 @@ func TestEndToEndPlacementDriversAreRecoveredFromTheStores(t *testing.T) {
 	c.expect("kv get fruit --user ann --password-file @admin", 3, "")
 	c.expect("config get limit.operators", 0, "7")
 	c.expect("namespace rm shop --yes", 0, "removed namespace shop")
-	c.expect("backup restore @backup --merge", 0, "applied: namespace shop") // only its key names it
+	c.expect("backup restore @backup --merge --allow-incomplete", 0, "applied: namespace shop") // only its key names it
 }

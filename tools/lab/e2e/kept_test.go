@@ -98,7 +98,7 @@ func TestEndToEndAKeptCopyHasEveryKindOfKey(t *testing.T) {
 	expectText(t, metrics.body, "miruvor_pd_kept_copies 1")
 
 	c.ctl("kept", "backup", "2", name, dir)
-	c.ctl("backup", "restore", dir)
+	c.ctl("backup", "restore", dir, "--allow-incomplete")
 	if restored := c.allValues(); restored != written {
 		t.Errorf("restored:\n%s\nwritten:\n%s", restored, written)
 	}
@@ -122,7 +122,8 @@ func TestEndToEndAKeptCopyOutlastsAForcedRecoveryAndADamagedBlock(t *testing.T) 
 	c.stores[1].start()
 
 	c.expect("kept backup 2 "+name+" @saved", 7, `data is left out at or behind key "k0`)
-	c.run("backup restore @saved", "kv get k00000", "kv get k04999", "kept discard --yes 2 "+name)
+	c.expect("backup restore @saved", 7, "lacks the unreadable parts")
+	c.run("kv get k00000", "kv get k04999", "kept discard --yes 2 "+name)
 	if found := strings.Count(c.ctl("kv", "scan"), "\tv\n"); found < keys*3/4 {
 		t.Errorf("one damaged block has cost %d keys", keys-found)
 	}

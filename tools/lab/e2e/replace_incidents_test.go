@@ -67,7 +67,7 @@ func TestEndToEndOriginalVolumesOutliveAClusterOnSnapshots(t *testing.T) {
 			}
 			c.awaitHealthy()
 			c.ctl("kv", "del", "early")
-			c.ctl("backup", "restore", backup)
+			c.ctl("backup", "restore", backup, "--allow-incomplete")
 			c.expectNumbered(keys)
 		})
 	}

@@ -97,7 +97,7 @@ func TestEndToEndAKeptDirectoryYieldsBothOfItsHistories(t *testing.T) {
 	c.expect("kept backup 4 set-aside.1 @new", 7, "miructl kept backup 4 "+nested)
 	c.run("kept backup 4 " + nested + " @old")
 	for _, history := range []string{"old", "new"} {
-		c.run("backup restore --merge --existing overwrite --yes @" + history)
+		c.run("backup restore --merge --existing overwrite --yes --allow-incomplete @" + history)
 		c.expect("kv get balance", 0, history)
 	}
 }

@@ -138,7 +138,8 @@ func (c *cluster) restoreStored(dir, name string) {
 		source = append(source, "--identity", stored+".key")
 	}
 	c.ctl(append([]string{"backup", "ls", "--verify", "--allow-incomplete"}, source...)...)
-	c.ctl(append([]string{"backup", "restore"}, source...)...)
+	// The first releases had no cuts.
+	c.ctl(append([]string{"backup", "restore", "--users=false", "--allow-incomplete"}, source...)...)
 	c.t.Log("restored", stored)
 	c.expectRestored(storedRecords(c.t, dir))
 	c.deleteSamples("")

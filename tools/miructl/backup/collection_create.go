@@ -112,12 +112,13 @@ func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) 
 		}
 	}
 	if !found {
-		c.warnOfHalfLoaded(key)
+		c.leaveOutHalfLoaded(key)
 	}
 	return nil
 }
 
-func (c *creation) warnOfHalfLoaded(key []byte) {
+func (c *creation) leaveOutHalfLoaded(key []byte) {
+	c.halfLoaded++
 	c.options.Warn(fmt.Sprintf("key %.80q is left out, because a restore or an import has loaded only a part of it", key))
 }
 
@@ -135,7 +136,7 @@ func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned clie
 	for last, err = range from.Dump(ctx, key, client.Source{NoTouch: true}) {
 		if errors.Is(err, client.ErrChanged) || errors.Is(err, client.ErrWrongType) {
 			return &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_BUSY, Message: fmt.Sprintf(
-				"the collection %.80q is written faster than it can be read: back up from a cut (--cut=require, with the role admin)", key)}
+				"the collection %.80q is written faster than it can be read: back up from a cut (--cut=require)", key)}
 		}
 		if err != nil {
 			return err
@@ -168,12 +169,12 @@ func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned clie
 //   - Otherwise the key has just been deleted, or is being loaded. There is no warning, because a backup of live data
 //     is allowed to miss such a key.
 func (c *creation) explainAbsence(ctx context.Context, from Source, scanned client.Record) error {
-	for now, err := range from.Scan(ctx, client.Range{Prefix: scanned.Key, Limit: 1, KeysOnly: true}) {
+	for now, err := range from.Scan(ctx, client.Range{Prefix: scanned.Key, Limit: 1, KeysOnly: true, Loose: true}) {
 		if err != nil {
 			return err
 		}
 		if bytes.Equal(now.Key, scanned.Key) && now.Version == scanned.Version {
-			c.warnOfHalfLoaded(scanned.Key)
+			c.leaveOutHalfLoaded(scanned.Key)
 		}
 	}
 	return nil

@@ -310,8 +310,9 @@ func TestARestoreThatStoppedInsideACollectionIsResumed(t *testing.T) {
 	}
 	for _, cut := range []CutOptions{{}, {From: to}} {
 		var warning string
-		if half := to.backUp(Options{Cut: cut, Warn: func(w string) { warning = w }}); half.Keys != 0 || !strings.Contains(warning, `"large"`) {
-			t.Errorf("a backup of half a collection has %d keys, and warns %q", half.Keys, warning)
+		o := Options{Cut: cut, Warn: func(w string) { warning = w }, Attachments: Attachments{}, Lacks: func(context.Context) []Lack { return nil }}
+		if half := to.backUp(o); half.Keys != 0 || !strings.Contains(warning, `"large"`) || len(o.Attachments.Lacks()) != 1 {
+			t.Errorf("a backup of half a collection has %d keys, warns %q, and lacks %v", half.Keys, warning, o.Attachments.Lacks())
 		}
 	}
 	to.loading = nil

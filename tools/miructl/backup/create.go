@@ -49,6 +49,9 @@ type Options struct {
 	// Recipients are the public keys for which the backup is encrypted. Without recipients, the backup is not
 	// encrypted.
 	Recipients Recipients
+	// Lacks, if set, is called once the keys are written. The backup records its result, and the half-loaded collections
+	// that it has left out.
+	Lacks func(context.Context) []Lack
 	// Warn, if set, receives warnings for the user. For example, it is called when the backup has to wait for the
 	// cluster, or skips a half-imported collection.
 	Warn func(message string)
@@ -161,6 +164,8 @@ type attempt struct {
 	order orderChecker
 	// leftOut counts the collections that are left out because of Options.StringsOnly.
 	leftOut int64
+	// halfLoaded counts those that are left out because their load is unfinished.
+	halfLoaded int64
 	// advanced is when the backup last finished with a key. It is used to warn of a stalled scan.
 	advanced time.Time
 }
@@ -302,6 +307,9 @@ func (c *creation) abandonPart() {
 
 // complete writes the metadata files, then the checksums, and finally the manifest.
 func (c *creation) complete(ctx context.Context) error {
+	if err := c.recordLacks(ctx); err != nil {
+		return err
+	}
 	if err := c.mustHaveClaim(ctx); err != nil {
 		return err
 	}

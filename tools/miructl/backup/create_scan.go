@@ -20,7 +20,7 @@ import (
 // state to read. If it is nil, scanAll reads the live data.
 func (c *creation) scanAll(ctx context.Context, from Source, cut []byte) error {
 	for _, r := range c.options.Excluded.otherRanges() {
-		if err := c.scan(ctx, from, client.Range{Start: r.Start, End: r.End, Cut: cut}); err != nil {
+		if err := c.scan(ctx, from, client.Range{Start: r.Start, End: r.End, Cut: cut, Loose: cut == nil}); err != nil {
 			return err
 		}
 	}

@@ -109,7 +109,7 @@ func (ids Identities) decrypt(encrypted []byte) ([]byte, error) {
 // isSecret reports whether the named metadata file must be encrypted in an encrypted backup. Files that only describe
 // the backup itself stay readable.
 func isSecret(attachment string) bool {
-	return attachment != CutAttachment && attachment != StringsAttachment
+	return attachment != CutAttachment && attachment != StringsAttachment && attachment != LacksAttachment
 }
 
 // mapSecrets returns a copy of the attachments. It passes each confidential file through the callback, which encrypts

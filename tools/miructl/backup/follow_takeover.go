@@ -80,7 +80,7 @@ func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
 	case c.Last.EncryptedFor != "" && len(p.options.Recipients) == 0:
 		return nil, fmt.Errorf("%s holds an encrypted backup: add --recipient, or choose another location", p.to)
 	case c.savesUsers() && !p.options.Users:
-		return nil, fmt.Errorf("%s holds a backup with users, which would become outdated: add --users, or choose another location", p.to)
+		return nil, fmt.Errorf("%s holds a backup with users, which would become outdated: leave out --users=false, or choose another location", p.to)
 	default:
 		return c, nil
 	}

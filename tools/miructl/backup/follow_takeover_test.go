@@ -22,7 +22,7 @@ func TestAFollowerWithoutUsersRefusesALocationWithThem(t *testing.T) {
 		for _, o := range earlier {
 			x.step(x.backupProcess(o))
 		}
-		if err := x.backupProcess(FollowOptions{}).step(t.Context()); !strings.Contains(fmt.Sprint(err), "add --users") {
+		if err := x.backupProcess(FollowOptions{}).step(t.Context()); !strings.Contains(fmt.Sprint(err), "leave out --users=false") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

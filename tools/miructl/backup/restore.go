@@ -133,6 +133,10 @@ type Restored struct {
 // write. After a later failure, the writes are not rolled back. To resume, call Restore again with the option Merge.
 func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done *bulk.Progress) (Restored, error) {
 	ctx, o = beginWork(ctx), o.withDefaults()
+	// Without Merge, any key that exists was written by a client after the check that there is none.
+	if o.Existing == Overwrite && !o.Merge {
+		o.Existing = Skip
+	}
 	needs, err := verifyOnce(ctx, from, o, done)
 	if err != nil {
 		return Restored{}, err
@@ -214,7 +218,7 @@ func (r *restoration) reset() {
 func (r *restoration) mustBeEmpty(ctx context.Context) error {
 	return r.retry(ctx, func(ctx context.Context) error {
 		for _, prefix := range r.options.Selection.targets() {
-			for record, err := range r.to.Scan(ctx, client.Range{Prefix: prefix, Limit: 1, KeysOnly: true}) {
+			for record, err := range r.to.Scan(ctx, client.Range{Prefix: prefix, Limit: 1, KeysOnly: true, Loose: true}) {
 				if err != nil {
 					return err
 				}

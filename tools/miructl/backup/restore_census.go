@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"hash/maphash"
+	"maps"
+	"math"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -24,17 +26,17 @@ type Census struct {
 	// Etcds names the namespaces that have the head of an etcd, also those that are not selected.
 	Etcds []string
 
-	needs   levelNeeds
-	lasting versionSum
+	needs    levelNeeds
+	versions versionSums
 	// selectedVersion is the highest of the selected keys.
 	selectedVersion uint64
 }
 
-// TakeCensus verifies a whole backup, and that each selected key can have its new name. Of the keys that expire before the
-// horizon, [Census.Matches] notices only a version that is too high.
+// TakeCensus verifies a whole backup, and that each selected key can have its new name. The horizon is the time by
+// which [Census.Matches] will have ended.
 func TakeCensus(ctx context.Context, from Contents, s Selection, horizon time.Time, done *bulk.Progress) (*Census, error) {
 	ctx = beginWork(ctx)
-	c := &Census{needs: levelNeeds{selection: s}, lasting: versionSum{seed: maphash.MakeSeed(), horizonMs: uint64(horizon.UnixMilli())}}
+	c := &Census{needs: levelNeeds{selection: s}, versions: newVersionSums(maphash.MakeSeed(), horizon.Unix())}
 	p, continuous := from.(*Point)
 	var base uint64
 	if continuous {
@@ -71,36 +73,54 @@ func (c *Census) note(r *kvpb.Record) error {
 		c.Written += keysIn(r)
 		c.Bytes += sizeOf(r)
 		if keysIn(r) > 0 {
-			c.lasting.add(r)
+			c.versions.add(r)
 		}
 	}
 	c.selectedVersion = max(c.selectedVersion, r.Version)
 	return nil
 }
 
-// Matches reports whether a prefix of the backup's own cluster has exactly the selected keys, with the same versions.
+// expiryMargin allows for shards whose time is ahead of this machine's clock.
+const expiryMargin = 2 * time.Second
+
+// Matches reports whether a prefix of the backup's own cluster has exactly the selected keys, with the same versions. Of
+// the keys that have expired when it ends, it notices only a version that is too high.
 func (c *Census) Matches(ctx context.Context, kv *client.Client, prefix []byte) (bool, error) {
-	now := c.lasting
-	now.sum = 0
-	for record, err := range kv.Scan(ctx, client.Range{Prefix: prefix, KeysOnly: true}) {
+	now := newVersionSums(c.versions.seed, c.versions.horizon)
+	for record, err := range kv.Scan(ctx, client.Range{Prefix: prefix, KeysOnly: true, Loose: true}) {
 		if err != nil || record.Version > c.selectedVersion {
 			return false, err
 		}
 		now.add(recordOfString(record))
 	}
-	return now == c.lasting, nil
+	ended := time.Now().Add(expiryMargin).Unix()
+	return maps.Equal(now.after(ended), c.versions.after(ended)), nil
 }
 
-// versionSum is a hash of keys and their versions that does not depend on their order.
-type versionSum struct {
-	seed           maphash.Seed
-	horizonMs, sum uint64
+// versionSums has hashes of keys and their versions that do not depend on their order. Keys that expire during a
+// comparison must not count, so there is one hash for each second of expiry up to the horizon, and one for all other keys.
+type versionSums struct {
+	seed     maphash.Seed
+	horizon  int64
+	byExpiry map[int64]uint64
 }
 
-func (s *versionSum) add(r *kvpb.Record) {
-	if r.ExpiryMs == 0 || r.ExpiryMs > s.horizonMs {
-		s.sum += maphash.Comparable(s.seed, [2]uint64{maphash.Bytes(s.seed, r.Key), r.Version})
+func newVersionSums(seed maphash.Seed, horizon int64) versionSums {
+	return versionSums{seed, horizon, map[int64]uint64{}}
+}
+
+func (s versionSums) add(r *kvpb.Record) {
+	second := int64(r.ExpiryMs / 1000)
+	if r.ExpiryMs == 0 || second > s.horizon {
+		second = math.MaxInt64
 	}
+	s.byExpiry[second] += maphash.Comparable(s.seed, [2]uint64{maphash.Bytes(s.seed, r.Key), r.Version})
+}
+
+func (s versionSums) after(second int64) map[int64]uint64 {
+	sums := maps.Clone(s.byExpiry)
+	maps.DeleteFunc(sums, func(expiry int64, _ uint64) bool { return expiry <= second })
+	return sums
 }
 
 // verifyOnce skips the backup if the options have its census.

@@ -62,14 +62,21 @@ func (a Attachments) contradict(gates []*kvpb.Gate) bool {
 	})
 }
 
-// areOutdated reports whether a namespace has another layout by now. No gate shows that after a return to volume snapshots.
+// areOutdated reports whether a namespace is new or has another layout by now. No gate shows the latter after a return to
+// volume snapshots. Without any saved namespace, a restore finds the new ones by their keys.
 func (a Attachments) areOutdated(ctx context.Context, present func(context.Context) []*pdpb.Namespace) bool {
 	saved := a.namespaces()
 	if len(saved) == 0 || present == nil {
 		return false
 	}
-	isSpread := map[string]bool{}
+	isSaved, isSpread := map[string]bool{}, map[string]bool{}
+	for _, n := range saved {
+		isSaved[n.Name] = true
+	}
 	for _, n := range present(ctx) {
+		if !isSaved[n.Name] {
+			return true
+		}
 		isSpread[n.Name] = n.Spread
 	}
 	return slices.ContainsFunc(saved, func(n *pdpb.Namespace) bool {

@@ -203,13 +203,13 @@ func (s *Standby) claim(ctx context.Context, promoting bool) error {
 		return ErrTakenOver
 	}
 	note := found.note
+	s.sink.begin(found.modeEpoch)
 	if note.Primary == "" {
-		if note, err = s.firstNote(ctx); err != nil {
+		if note, err = s.firstNote(ctx, found.readOnly); err != nil {
 			return err
 		}
 	}
 	note.Owner, note.Promoting = s.owner, promoting
-	s.sink.begin(found.modeEpoch)
 	if err := s.setNote(ctx, note); err != nil {
 		return err
 	}

@@ -107,7 +107,7 @@ func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 
 // firstNote returns the initial note. It fails if the backup cannot be decrypted, or if the cluster is not empty. These
 // mistakes must be caught now, because the cluster will refuse clients' writes once it is a standby.
-func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
+func (s *Standby) firstNote(ctx context.Context, wasReadOnly bool) (standbyNote, error) {
 	point, err := s.firstPoint(ctx)
 	if err != nil {
 		return standbyNote{}, err
@@ -116,10 +116,36 @@ func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 	if _, err := point.Attachments(ctx); err != nil { // this checks that the secret key can decrypt the backup
 		return standbyNote{}, err
 	}
-	for _, err := range s.sink.Scan(ctx, client.Range{Limit: 1, KeysOnly: true}) {
-		return standbyNote{}, cmp.Or(err, fmt.Errorf("%w: it holds keys; use a new cluster, or replace them with miructl standby reload", ErrNoStandby))
+	if err := s.closeIfEmpty(ctx, wasReadOnly); err != nil {
+		return standbyNote{}, err
 	}
 	return standbyNote{Primary: point.Last.Cluster, Loaded: s.sink.signs.marks}.at(point.Last), nil
+}
+
+// closeIfEmpty makes an empty cluster read-only. The first look for keys spares a cluster in use the outage. Only the
+// second is certain, because no client can write any more. No shard has a note before it, so a process that is killed in
+// between looks again.
+func (s *Standby) closeIfEmpty(ctx context.Context, wasReadOnly bool) error {
+	if err := s.mustBeEmpty(ctx); err != nil {
+		return err
+	}
+	if err := s.sink.raiseModeEpoch(ctx, kvpb.ModeKind_MODE_KIND_READ_ONLY, nil); err != nil {
+		return fmt.Errorf("%w; %s", err, mayBeReadOnly)
+	}
+	err := s.mustBeEmpty(ctx)
+	if err != nil && (wasReadOnly || s.sink.raiseModeEpoch(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, nil) != nil) {
+		return fmt.Errorf("%w; %s", err, mayBeReadOnly)
+	}
+	return err
+}
+
+const mayBeReadOnly = "the cluster may refuse writes until miructl cluster mode read-write"
+
+func (s *Standby) mustBeEmpty(ctx context.Context) error {
+	for _, err := range s.sink.Scan(ctx, client.Range{Limit: 1, KeysOnly: true, Loose: true}) {
+		return cmp.Or(err, fmt.Errorf("%w: it holds keys; use a new cluster, or replace them with miructl standby reload", ErrNoStandby))
+	}
+	return nil
 }
 
 // finishLoad copies all keys from the backup to the standby cluster. An earlier attempt may have been interrupted.
@@ -357,7 +383,7 @@ func (s *Standby) sweepRange(ctx context.Context, r *restoration, within keyRang
 // scanKeys returns the cluster's first keys in a range, at most sweepKeys of them. It retries after failures.
 func (r *restoration) scanKeys(ctx context.Context, within keyRange) (keys [][]byte, err error) {
 	// The scan has no end, because the successor of a longest key is too long for one.
-	scan := client.Range{Limit: sweepKeys, KeysOnly: true}
+	scan := client.Range{Limit: sweepKeys, KeysOnly: true, Loose: true}
 	if within.after != nil {
 		scan.Start = append(bytes.Clone(within.after), 0)
 	}

@@ -81,6 +81,9 @@ func (n standbyNote) isBehind(other standbyNote) bool {
 	return n.At.Number < other.At.Number || (other.Seeded && !n.Seeded)
 }
 
+// isMixed reports whether a load or a delta has begun and not ended.
+func (n standbyNote) isMixed() bool { return !n.Seeded || n.Touched > n.At.Number }
+
 // precedes reports whether the standby's delta was written before that of c with the given number and time. Numbers
 // decide if the location still has the standby's delta. Otherwise it may have been emptied, and count from 1 again.
 // A higher version or a later time is the evidence then.
@@ -119,6 +122,8 @@ type standbyState struct {
 	promoting bool
 	// promoted is true if some shard has stopped being a standby. "following" is true if some shard still is one.
 	promoted, following bool
+	// readOnly is true if some shard has that mode.
+	readOnly bool
 	// lostData is true if some shard of the standby cluster seems to have lost its data. One sign is a shard that has
 	// no standbyNote, although the backup was already loaded. The other sign is that two shards name different
 	// primary clusters.
@@ -128,6 +133,7 @@ type standbyState struct {
 func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 	for _, m := range modes {
 		s.modeEpoch = max(s.modeEpoch, m.Epoch)
+		s.readOnly = s.readOnly || m.Kind == kvpb.ModeKind_MODE_KIND_READ_ONLY
 	}
 	seeded := false
 	for _, m := range modes {

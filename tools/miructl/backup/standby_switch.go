@@ -71,7 +71,7 @@ func (s *Standby) promote(ctx context.Context, o PromoteOptions) error {
 	default:
 		o.Force(err)
 	}
-	if o.Mixed != nil && s.mayBeMixed() {
+	if o.Mixed != nil && s.MayBeMixed() {
 		if err := o.Mixed(ctx, func() error { return s.setNote(ctx, s.note) }); err != nil {
 			return err
 		}
@@ -79,10 +79,10 @@ func (s *Standby) promote(ctx context.Context, o PromoteOptions) error {
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
 }
 
-// mayBeMixed reports whether the keys may not be those of one delta. Keys that have expired early do not count.
-func (s *Standby) mayBeMixed() bool {
+// MayBeMixed reports whether the keys may not be those of one delta. Keys that have expired early do not count.
+func (s *Standby) MayBeMixed() bool {
 	signs := s.sink.signs
-	return !s.note.Seeded || s.note.Touched > s.note.At.Number || (signs.known && signs.marks.Recoveries != s.note.Loaded.Recoveries)
+	return s.note.isMixed() || (signs.known && signs.marks.Recoveries != s.note.Loaded.Recoveries)
 }
 
 // rollForward applies all remaining incremental backups. If PromoteOptions.Delta names one that does not exist yet,

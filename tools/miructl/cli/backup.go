@@ -22,31 +22,36 @@ func newBackup(e *env) *cobra.Command {
 func newBackupCreate(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create LOCATION",
-		Short: "Write all keys and the settings to a directory or to S3",
+		Short: "Write all keys, settings and users to a directory or to S3",
 		Long: `Write all keys, with their values or elements and expiries, and the cluster's settings
-and namespaces to a location that holds no backup. The cluster keeps serving.
+and namespaces to a location that holds no backup. It also saves the users, if you may
+read them. The cluster keeps serving.
 
 The keys are read from a cut: the state of all shards at one moment, with each
 transaction whole or absent. Making it pauses writes for some milliseconds, and
-needs admin on all keys. Without a cut, each record was current at some time
-during the backup, and a large collection that is written all the time fails it.
+needs read on all keys. The backup fails if it gets no cut. With --cut=auto it then
+scans the live keys, and with --cut=off it always does.
 
 A failed or interrupted backup removes its files.
-Exit code 7: the backup was made, but without the settings, namespaces or users.` + locationHelp,
+Exit code 7: the backup was made, but lacks something, could not check itself, or
+has fallen back to a scan.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
 	c := &job.Create{Cluster: &e.Cluster, Terminal: dialog{cmd}}
-	c.Shortfalls = addShortfallFlag(cmd, "the backup lacks its settings, namespaces or users")
+	c.Shortfalls = addShortfallFlag(cmd, "the backup is not whole, or has fallen back to a scan")
 	s3, recipients := addS3Flags(cmd), addRecipientFlags(cmd)
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
-	cmd.Flags().BoolVar(&c.Users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens; needs the role admin")
+	cmd.Flags().BoolVar(&c.Users, "users", true,
+		"save users, roles and quotas, with the hashes of passwords and tokens; needs the role admin, without which the default leaves them out")
 	cmd.Flags().BoolVar(&c.Options.StringsOnly, "strings-only", false, "leave out the collections, so that releases 0.1 and 0.2 can restore the backup")
 	addExcludeFlag(cmd, &c.Options.Excluded)
-	cmd.Flags().StringVar((*string)(&c.Cut), "cut", string(job.CutAuto), "whether the backup is of one moment: auto (warn if it cannot be), require or off")
+	cmd.Flags().StringVar((*string)(&c.Cut), "cut", string(job.CutRequire),
+		"whether the backup is of one moment: require, auto (scan and exit with 7 if it cannot be) or off")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if !slices.Contains([]job.CutMode{job.CutAuto, job.CutRequire, job.CutOff}, c.Cut) {
 			return exit.Misuse(fmt.Errorf("--cut %q: choose auto, require or off", c.Cut))
 		}
+		c.UsersIfAllowed = !cmd.Flags().Changed("users")
 		if c.Options.Rate, err = parseRate(*rate); err != nil {
 			return exit.Misuse(err)
 		}

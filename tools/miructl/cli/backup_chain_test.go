@@ -104,8 +104,8 @@ func TestABackupProcessTriesItsLocationBeforeTheCluster(t *testing.T) {
 
 // addSingle puts a single backup into a location, as releases up to 1.0.0-rc.3 did.
 func addSingle(t *testing.T, dir string) {
-	single := t.TempDir()
-	_, err := backup.Create(t.Context(), clustertest.New(t).Client, backup.Directory(single), backup.Options{}, new(bulk.Progress))
+	single, kv := t.TempDir(), clustertest.New(t).Client
+	_, err := backup.Create(t.Context(), kv, backup.Directory(single), backup.Options{Cut: backup.CutOptions{From: kv, Required: true}}, new(bulk.Progress))
 	if err := errors.Join(err, os.CopyFS(dir, os.DirFS(single))); err != nil {
 		t.Fatal(err)
 	}

@@ -40,7 +40,7 @@ until backup forget.` + locationHelp,
 	cmd.Flags().Var((*spanFlag)(&r.Options.Keep), "keep", "how far back a restore can go, at least (default: the location's retention, or 7d for a new one)")
 	cmd.Flags().Var((*spanFlag)(&r.Options.BaseEvery), "base-every", "interval of the bases (default 1d, or the retention if that is less)")
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values that a base reads per second, such as 20MiB (default unlimited)")
-	cmd.Flags().BoolVar(&r.Options.Users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens")
+	cmd.Flags().BoolVar(&r.Options.Users, "users", true, "save users, roles and quotas, with the hashes of passwords and tokens")
 	addExcludeFlag(cmd, &r.Options.Excluded)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if r.Options.Rate, err = parseRate(*rate); err != nil {

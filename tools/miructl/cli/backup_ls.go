@@ -23,13 +23,14 @@ The kind is cut for a backup of one moment, and scan for any other.
 For backup follow, it shows the times that each chain restores; only --verify looks at
 the data of its deltas. Without --identity, it verifies encrypted files by their checksums.
 Exit code 6: a backup is damaged or missing, or has no base.
-Exit code 7, with --verify: a continuous backup does not reach the present.` + locationHelp,
+Exit code 7, with --verify: a single backup is not whole or not of one moment, or a
+continuous backup does not reach the present.` + locationHelp,
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), noPipe),
 	}
 	s3, identities := addS3Flags(cmd), addIdentityFlag(cmd)
 	l := &job.List{Terminal: dialog{cmd}, Listing: job.Listing{Backups: []job.Summary{}}}
 	cmd.Flags().BoolVar(&l.Verify, "verify", false, "read everything")
-	l.Shortfalls = addShortfallFlag(cmd, "--verify finds that a continuous backup does not reach the present")
+	l.Shortfalls = addShortfallFlag(cmd, "--verify finds that a backup is not whole, is not of one moment, or does not reach the present")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if l.Identities, err = identities.read(); err != nil {
 			return err
@@ -76,6 +77,9 @@ func (v backupsView) show(out io.Writer) {
 		"took", "keys", "expiring", "size", "stored")
 	for _, b := range v.Backups {
 		showExcluded(out, b.Dir, b.Excluded)
+		for _, lack := range b.Lacks {
+			fmt.Fprintln(out, escapeControls(b.Dir+": "+lack))
+		}
 	}
 }
 

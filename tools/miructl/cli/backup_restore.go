@@ -28,7 +28,8 @@ From the location of backup follow, it restores the last delta that is not after
 and prints its time. It needs room in $TMPDIR or /var/tmp for the deltas since their base.
 
 A setting is applied if the cluster has left it at its default and can satisfy it.
---users adds users, roles and quotas, and never changes your own passwords or rights.
+A whole restore into a new cluster also adds the users, roles and quotas, and --users adds
+them to any cluster. Your own passwords and rights never change.
 The output lists what was applied and what was not.
 
 --prefix and --namespace restore a part, and --to-prefix and --to-namespace rename it.
@@ -44,7 +45,8 @@ the keys that exist, and lists those that differ from the backup.
 
 Exit code 6: the backup is damaged, the cluster is not empty, or, with --existing
 fail, it holds a key or user of the backup.
-Exit code 7: something was not applied, or the backup has a gap at --at.` + locationHelp,
+Exit code 7: something was not applied, or the backup is not whole, is not of one moment,
+or has a gap at --at. Such a backup replaces no keys without --allow-incomplete.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
 	r := &job.Restore{Cluster: &e.Cluster, Terminal: dialog{cmd}}
@@ -55,7 +57,8 @@ Exit code 7: something was not applied, or the backup has a gap at --at.` + loca
 	cmd.Flags().StringVar((*string)(&r.Options.Existing), "existing", string(backup.Skip),
 		"how to handle existing keys, users, roles and quotas: skip, overwrite or fail")
 	r.Settings = cmd.Flags().Bool("settings", false, "apply the backup's settings (default true, except with --merge, --no-keys or a part of the backup)")
-	cmd.Flags().BoolVar(&r.Users, "users", false, "restore users, roles and quotas, with their passwords and tokens; needs the role admin")
+	cmd.Flags().BoolVar(&r.Users, "users", false,
+		"restore users, roles and quotas, with their passwords and tokens; needs the role admin (default true for a whole restore into a new cluster)")
 	cmd.Flags().BoolVar(&r.NoKeys, "no-keys", false, "restore only what --settings and --users ask for")
 	cmd.Flags().BoolVar(&r.Options.StringsOnly, "strings-only", false, "leave out the collections, which a cluster below feature level 7 cannot hold")
 	cmd.MarkFlagsMutuallyExclusive("no-keys", "strings-only")
@@ -65,7 +68,7 @@ Exit code 7: something was not applied, or the backup has a gap at --at.` + loca
 	cmd.Flags().BoolVar(&r.FullSpeed, "full-speed", false, "do not slow down when the cluster's clients are delayed")
 	addScopeFlags(cmd, &r.Scope)
 	addReplaceFlags(cmd, r)
-	r.Shortfalls = addShortfallFlag(cmd, "something is not applied, or only a state from before a gap can be restored")
+	r.Shortfalls = addShortfallFlag(cmd, "something is not applied, or the backup is not whole, is not of one moment, or has a gap")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if err := completeRestoreFlags(cmd, r); err != nil {
 			return exit.Misuse(err)
@@ -111,6 +114,7 @@ func completeRestoreFlags(cmd *cobra.Command, r *job.Restore) error {
 	if !changed("settings") {
 		r.Settings = nil
 	}
+	r.UsersIfNew = !changed("users")
 	if !changed("spread") {
 		s.Spread = nil
 	}

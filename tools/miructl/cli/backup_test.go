@@ -36,7 +36,7 @@ func backUp(t *testing.T) (dir string) {
 func TestBackupsAreListedWithTheirErrors(t *testing.T) {
 	dir := backUp(t)
 	got := run("backup", "ls", dir, "--verify")
-	if got.code != 0 || !strings.Contains(got.out, "verified") || !strings.Contains(got.out, "abc") {
+	if got.code != 7 || !strings.Contains(got.err, "not of one moment") || !strings.Contains(got.out, "verified") || !strings.Contains(got.out, "abc") {
 		t.Errorf("a backup: %+v", got)
 	}
 	part := filepath.Join(dir, "part-000001")
@@ -112,7 +112,7 @@ func TestOverwritingKeysIsConfirmedByTyping(t *testing.T) {
 			{"--merge", "", let},
 			{"--existing overwrite", "", let}, // the cluster must be empty
 		} {
-			args := append(strings.Fields("backup restore --endpoints 127.0.0.1:1 --timeout 100ms "+c.options), dir)
+			args := append(strings.Fields("backup restore --endpoints 127.0.0.1:1 --timeout 100ms --allow-incomplete "+c.options), dir)
 			var out, errOut strings.Builder
 			if got := cli.RunOver(t.Context(), nettest.Dial, args, strings.NewReader(c.typed), &out, &errOut); got != c.code {
 				t.Errorf("%s, typed %q: exit code %d, not %d: %s", c.options, c.typed, got, c.code, errOut.String())

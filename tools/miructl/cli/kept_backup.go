@@ -20,7 +20,8 @@ func newKeptBackup(e *env) *cobra.Command {
 		Short: "Write the keys of a kept copy to a directory or to S3",
 		Long: `Write all keys of a kept copy, with their values or elements and expiries, and the
 cluster's namespaces as an ordinary backup. miructl backup restore --merge then adds
-the keys that the cluster lacks, and lists those that differ.
+the keys that the cluster lacks, and lists those that differ. It exits with 7 unless you
+add --allow-incomplete, because a kept copy is not a cluster's state of one moment.
 
 The copy stays on its store. A failed or interrupted backup removes its files.
 Exit code 7: the backup was made, but lacks what the copy holds in damaged blocks or

@@ -93,18 +93,22 @@ it again.
 
 It does not stop the primary. If that still runs, first make it read-only with
 cluster mode read-only --backup LOCATION, and pass the number that it prints to --delta.
-Then no write is lost.` + locationHelp,
+Then no write is lost.
+
+Exit code 7: the promotion is not complete, or --force has promoted a cluster that may
+lack keys or hold a part of a delta.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
 	flags := addStandbyFlags(e, cmd)
 	var o backup.PromoteOptions
 	cmd.Flags().Uint64Var(&o.Delta, "delta", 0, "wait until the delta with this `number` is applied")
 	force := cmd.Flags().Bool("force", false, "promote also if the remaining deltas cannot be applied, or the standby has lost keys")
-	cmd.Flags().BoolVar(&o.HalfLoaded, "allow-incomplete", false, "with --force, promote also if a reload cannot be completed")
+	lacks := addShortfallFlag(cmd, "--force promotes keys that are not whole or not of one moment; it also lets --force promote a half-loaded cluster")
 	cmd.MarkFlagsMutuallyExclusive("delta", "force")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		o.HalfLoaded = lacks.Allowed
 		if *force {
-			o.Force = func(why error) { warnf(cmd, "promoting as it is, perhaps with a part of one more delta: %v", why) }
+			o.Force = func(why error) { warnf(cmd, "promoting as it is: %v", why) }
 		}
 		s, stop := flags.begin(cmd, args[0])
 		defer stop()
@@ -112,17 +116,28 @@ Then no write is lost.` + locationHelp,
 		if err != nil {
 			return err
 		}
-		if at.Reloading {
-			return e.showStandbyResult(cmd, at.Excluded, "promoted: the cluster accepts writes, but is "+job.HalfLoaded(at.StandbyStatus))
+		if err := e.showStandbyResult(cmd, at.Excluded, "promoted: the cluster accepts writes, "+promotedState(at.StandbyStatus)); err != nil {
+			return err
+		}
+		if at.Mixed {
+			lacks.Addf("its keys may not be of one moment, and may hold a part of a transaction")
 		}
 		if at.Lacks != nil {
-			return e.showStandbyResult(cmd, at.Excluded, fmt.Sprintf("promoted: the cluster accepts writes, but may lack keys that the primary had at %s (delta %d): %v",
-				at.Time.Format(backup.TimeFormat), at.Delta, at.Lacks))
+			lacks.Addf("it may lack keys")
 		}
-		return e.showStandbyResult(cmd, at.Excluded, fmt.Sprintf("promoted: the cluster accepts writes, and has those of the primary up to %s (delta %d)",
-			at.Time.Format(backup.TimeFormat), at.Delta))
+		return lacks.Err("the cluster is promoted")
 	}
 	return cmd
+}
+
+func promotedState(at backup.StandbyStatus) string {
+	switch {
+	case at.Reloading:
+		return "but is " + job.HalfLoaded(at)
+	case at.Lacks != nil:
+		return fmt.Sprintf("but may lack keys that the primary had at %s (delta %d): %v", at.Time.Format(backup.TimeFormat), at.Delta, at.Lacks)
+	}
+	return fmt.Sprintf("and has those of the primary up to %s (delta %d)", at.Time.Format(backup.TimeFormat), at.Delta)
 }
 
 func newStandbyReload(e *env) *cobra.Command {

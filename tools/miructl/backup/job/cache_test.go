@@ -1,9 +1,7 @@
 package job
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -42,23 +40,12 @@ func TestOnlyAnExcludedNamespaceThatIsNoCacheIsALoss(t *testing.T) {
 	}
 }
 
-type warningTerminal struct {
-	admintest.Terminal
-	warned string
-}
-
-func (w *warningTerminal) Warnf(format string, args ...any) { w.warned += fmt.Sprintf(format, args...) }
-
-func TestABackupWarnsThatItMayLackTheLibrariesOfAnExcludedNamespace(t *testing.T) {
-	policy, terminal := pagesAndShop(), &warningTerminal{}
+func TestABackupThatMayLackTheLibrariesOfAnExcludedNamespaceIsIncomplete(t *testing.T) {
+	policy := pagesAndShop()
 	policy.Namespaces[0].Restoring = 1
 	saved, err := accessfile.Encode(policy)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &Create{Terminal: terminal, Shortfalls: &exit.Shortfalls{}, Options: backup.Options{Excluded: backup.Excluded{"pages"}}}
+	check(t, err)
+	c := &Create{Shortfalls: &exit.Shortfalls{}, Options: backup.Options{Excluded: backup.Excluded{"pages"}}}
 	c.noteHalfRestored(backup.Attachments{backup.NamespacesAttachment: saved})
-	if err := c.Shortfalls.Err("written"); err != nil || !strings.Contains(terminal.warned, "if it has libraries of functions") {
-		t.Errorf("it warns %q, and fails with %v", terminal.warned, err)
-	}
+	admintest.ExpectExit(t, c.Shortfalls.Err("written"), exit.CodeIncomplete, "libraries of namespace pages")
 }

@@ -43,6 +43,12 @@ func (b *SaveKept) Run(ctx context.Context) (_ Created, err error) {
 		return Created{}, err
 	}
 	defer b.pd.Close()
+	b.Options.Lacks = func(context.Context) []backup.Lack {
+		if !b.incomplete {
+			return nil
+		}
+		return []backup.Lack{{Keys: true, Text: "the backup lacks the unreadable parts of a kept copy"}}
+	}
 	var p bulk.Progress
 	begin := time.Now()
 	finish := b.Terminal.ShowKeys("", -1, p.Records.Load)

@@ -16,6 +16,7 @@
 //	backup ls                                          list.go, list_chains.go
 //	the steps of a restore; the time that it chooses   restore.go; restore_source.go
 //	its settings; namespaces; users                    restore_settings.go; restore_namespaces.go; restore_users.go
+//	whether it adds users; what its backup lacks       restore_users_default.go; restore_lacks.go
 //	a restore under another name                       restore_rename.go
 //	the checks of --replace; its steps                 replace.go; replace_steps.go
 //	what a restore does for an etcd; a replacement     restore_etcd.go; replace_etcd.go

@@ -54,13 +54,3 @@ func durableAmong(listed *pdpb.ListNamespacesResponse, excluded backup.Excluded)
 		return n == nil || n.Removing || access.Evicts(n.Quota)
 	})
 }
-
-// noteIncomplete reports that the backup may lack keys of a namespace. If that is excluded, only its libraries of
-// functions are at stake, which most caches do not have. The backup then succeeds with a warning.
-func (c *Create) noteIncomplete(namespace, format string) {
-	if slices.Contains(c.Options.Excluded, namespace) {
-		c.Terminal.Warnf("namespace %s may have been spread or restored during the backup: if it has libraries of functions, make another", namespace)
-		return
-	}
-	c.Shortfalls.Addf(format, namespace)
-}

@@ -61,6 +61,8 @@ type Follow struct {
 	// cluster's namespaces, as JSON, from the time of the last check. The check runs again only when they have
 	// changed.
 	checkedNamespaces []byte
+	// onStandby says that the cluster was a standby when a placement driver last answered.
+	onStandby bool
 }
 
 // Run writes the continuous backup until ctx ends, and reports its state to the placement driver.
@@ -117,8 +119,21 @@ func (r *Follow) follow(ctx context.Context, o backup.FollowOptions) error {
 		clear(r.failing)
 		ctx, r.reconnect = context.WithCancel(ctx)
 		defer r.reconnect()
-		return backup.Follow(ctx, kv, r.To, o)
+		return backup.Follow(ctx, followedCluster{kv, r}, r.To, o)
 	})
+}
+
+// followedCluster makes the cuts of a continuous backup. On a standby they lie between two of the primary's deltas.
+type followedCluster struct {
+	*client.Client
+	job *Follow
+}
+
+func (c followedCluster) CreateHeldCut(ctx context.Context) (client.Cut, error) {
+	if c.job.onStandby {
+		return backup.CutBetweenDeltas(ctx, c.Client, c.Client.CreateHeldCut)
+	}
+	return c.Client.CreateHeldCut(ctx)
 }
 
 func (r *Follow) attachments(ctx context.Context) backup.Attachments {
@@ -143,6 +158,9 @@ func (r *Follow) attachments(ctx context.Context) backup.Attachments {
 	// would miss the removal of the last namespace.
 	if namespacesKnown && attached[backup.NamespacesAttachment] == nil {
 		attached[backup.NamespacesAttachment] = []byte("{}")
+	}
+	if standby, err := isStandby(ctx, r.Cluster); err == nil {
+		r.onStandby = standby
 	}
 	r.warnOfDurableExcluded(ctx, attached[backup.NamespacesAttachment])
 	return attached

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/miruvor/miruvor/tools/miructl/admin"
@@ -15,7 +16,7 @@ import (
 // List is one run of `miructl backup ls`. It needs no cluster.
 type List struct {
 	Terminal admin.Terminal
-	// Shortfalls records the continuous backups that are out of date. It is used only if Verify is set.
+	// Shortfalls records the backups that are out of date, not whole or not of one moment. It is used only if Verify is set.
 	Shortfalls *exit.Shortfalls
 	Identities backup.Identities
 	// Verify reads all data. Without it, only the presence and the sizes of the files are checked.
@@ -59,6 +60,8 @@ type Summary struct {
 	// Kind is "cut" if the backup was read from one, and "scan" otherwise.
 	Kind string      `json:"kind,omitempty"`
 	Cut  *backup.Cut `json:"cut,omitempty"`
+	// Lacks says in which ways the backup is not whole or not of one moment.
+	Lacks []string `json:"lacks,omitempty"`
 }
 
 // Add adds a description of a location to l.Listing, even if the location cannot be read.
@@ -67,14 +70,21 @@ func (l *List) Add(ctx context.Context, at backup.Location) {
 }
 
 // Check fails if the backup at any location passed to Add is damaged or missing. If l.Verify is set, it also fails
-// for a continuous backup that is out of date.
+// for one that is out of date, not whole or not of one moment.
 func (l *List) Check() error {
 	for _, c := range l.Listing.Chains {
 		if l.Verify && c.Behind != "" {
 			l.Shortfalls.Addf("%s %s", c.Dir, c.Behind)
 		}
 	}
-	return cmp.Or(backupError(errors.Join(l.failures...)), l.Shortfalls.Err("the files are intact, but do not reach the present"))
+	outcome := "the files are intact, but do not reach the present"
+	for _, b := range l.Listing.Backups {
+		if l.Verify && len(b.Lacks) > 0 {
+			outcome = "the files are intact"
+			l.Shortfalls.Addf("%s: %s", b.Dir, strings.Join(b.Lacks, "; "))
+		}
+	}
+	return cmp.Or(backupError(errors.Join(l.failures...)), l.Shortfalls.Err(outcome))
 }
 
 // maxVerifications bounds the attempts at a verification, which starts over if its files are pruned meanwhile.
@@ -125,7 +135,7 @@ func (l *List) describeBackup(ctx context.Context, at backup.Location, m backup.
 	// If the check has failed, do not show what the backup contains or how it was made. That information comes from
 	// metadata files, which Check has not returned.
 	if err != nil {
-		v.Kind, v.Holds = "", nil
+		v.Kind, v.Holds, v.Lacks = "", nil, nil
 	}
 	if err == nil && l.Verify {
 		var p bulk.Progress
@@ -161,7 +171,7 @@ func summarize(at backup.Location, m backup.Manifest, attached backup.Attachment
 	}
 	for _, name := range attached.Names() {
 		switch name {
-		case backup.CutAttachment:
+		case backup.CutAttachment, backup.LacksAttachment:
 		case backup.StringsAttachment:
 			v.Holds[0] = name
 		default:
@@ -170,6 +180,9 @@ func summarize(at backup.Location, m backup.Manifest, attached backup.Attachment
 	}
 	if v.Cut != nil {
 		v.Kind = "cut"
+	}
+	for _, lack := range lacksOf(attached) {
+		v.Lacks = append(v.Lacks, lack.Text)
 	}
 	return v
 }

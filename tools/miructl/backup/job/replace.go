@@ -55,6 +55,10 @@ func (r *Restore) replaceKeys(ctx context.Context, kv *client.Client) error {
 		Claim: admin.Claim{Cluster: r.Cluster, Record: r.Scope.present.Namespace}, terminal: r.Terminal, gates: kv,
 		retries: bulk.Options{Patience: r.Options.Patience}, to: r.Options.Selection.To, floor: r.Options.Census.Version,
 	}
+	if r.mustBeUnchanged() {
+		steps.checkClosed = func(ctx context.Context) error { return r.checkUnchanged(ctx, kv) }
+		steps.mayBeIncomplete = steps.Record.Restoring != 0
+	}
 	r.Options.Merge = steps.Record.Etcd // The copy of its former head is there during the load.
 	err := steps.run(ctx, func(ctx context.Context, epoch uint64) error { return r.writeKeys(ctx, backup.ThroughGate(kv, epoch)) })
 	r.result.Deleted = steps.deleted.Load()
@@ -98,7 +102,11 @@ func (r *Restore) checkReplacement(ctx context.Context, kv *client.Client) error
 			return err
 		}
 	}
-	return r.checkUnchanged(ctx, kv)
+	// This comparison spares the clients an outage, and serves a dry run. The one that decides follows the closing.
+	if r.mustBeUnchanged() && (r.Options.DryRun || !r.Shortfalls.Allowed) {
+		return r.checkUnchanged(ctx, kv)
+	}
+	return nil
 }
 
 // takeCensus verifies the backup ahead of the restore, unless that has been done.
@@ -109,7 +117,7 @@ func (r *Restore) takeCensus(ctx context.Context) (err error) {
 	var p bulk.Progress
 	defer r.Terminal.ShowBytes(r.source.bytes, p.Bytes.Load)()
 	// This leaves time for the question, and for reading at 1 MB/s, before checkUnchanged has ended.
-	horizon := time.Now().Add(5*time.Minute + time.Duration(r.source.bytes)*time.Microsecond)
+	horizon := time.Now().Add(time.Hour + time.Duration(r.source.bytes)*time.Microsecond)
 	r.Options.Census, err = backup.TakeCensus(ctx, r.source.contents, r.Options.Selection, horizon, &p)
 	return err
 }
@@ -125,19 +133,26 @@ func (r *Restore) checkRoom(ctx context.Context) error {
 		admin.Growth{Layout: r.Options.Selection.To, Bytes: r.Options.Census.Bytes})
 }
 
-// checkUnchanged finds the client that was not stopped. A user who changes the layout, and names no time, does not
-// mean to undo any write.
-func (r *Restore) checkUnchanged(ctx context.Context, kv *client.Client) error {
+// mustBeUnchanged reports whether the user only changes the layout. Such a user names no time, and does not mean to undo
+// any write. The layout changes only after the comparison, so the repetition of a run that was killed before compares again.
+func (r *Restore) mustBeUnchanged() bool {
 	n, saved := r.Scope.present.Namespace, r.Scope.saved
 	foreign := r.Scope.Namespace != n.Name || (saved != nil && saved.Id != n.Id)
-	if foreign || n.Spread == r.Options.Selection.To.Spread || r.At != backup.Latest || n.Restoring != 0 {
-		return nil
-	}
+	return !foreign && n.Spread != r.Options.Selection.To.Spread && r.At.Equal(backup.Latest)
+}
+
+// checkUnchanged finds the client that was not stopped.
+func (r *Restore) checkUnchanged(ctx context.Context, kv *client.Client) error {
+	n := r.Scope.present.Namespace
 	same, err := r.Options.Census.Matches(ctx, kv, access.NamespaceOf(n).Prefix())
 	if err != nil {
 		return fmt.Errorf("compare namespace %s with the backup: %w", n.Name, err)
 	}
-	if !same {
+	switch {
+	case same:
+	case n.Restoring != 0:
+		r.Shortfalls.Addf("namespace %s differs from the backup, because of a later write or of the restore that was interrupted, and stays closed", n.Name)
+	default:
 		r.Shortfalls.Addf("namespace %s has changed since the backup: to keep those writes, stop all its clients and make a new backup", n.Name)
 	}
 	return r.Shortfalls.Err("nothing was restored")
@@ -199,7 +214,7 @@ func (c *Create) noteHalfRestored(attached backup.Attachments) {
 	saved, _ := decodePolicy(attached[backup.NamespacesAttachment]) // A file that is missing has no mark.
 	for _, n := range saved.GetNamespaces() {
 		if n.Restoring != 0 && !n.Removing {
-			c.noteIncomplete(n.Name, "the backup lacks the keys of namespace %s, which is being restored")
+			c.Shortfalls.Addf("the backup lacks the keys and libraries of namespace %s, which is being restored", n.Name)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -36,6 +37,8 @@ type gates interface {
 //  4. It loads the new keys under a new epoch, so that no delayed deletion takes them.
 //  5. It opens the gate once the keys are synced, and removes the mark.
 //
+// If there is a checkClosed, the first two steps are taken for the present layout before it, and again after it.
+//
 // The result does not depend on what the prefixes held, so a run that is killed is simply repeated. Only an etcd
 // remembers its revision (replace_etcd.go).
 type replacement struct {
@@ -48,7 +51,11 @@ type replacement struct {
 	floor uint64
 	// checkClosed, unless it is nil, may refuse the replacement once no client can write. The namespace then serves again.
 	checkClosed func(context.Context) error
+	// mayBeIncomplete keeps the namespace closed after such a refusal, because an earlier run may have deleted keys.
+	mayBeIncomplete bool
 
+	// spread is the layout that a mark stores.
+	spread bool
 	marked bool // the policy may have this run's mark
 	// knowsMark is set if the latest mark is confirmed. Otherwise one that looks like a successor's may be this run's.
 	knowsMark bool
@@ -88,17 +95,16 @@ func (r *replacement) exchangeKeys(ctx context.Context, load func(ctx context.Co
 	if r.to.Spread != r.Record.Spread || r.Record.Restoring != 0 {
 		prefixes = []*gatedPrefix{prefixOf(r.to.OtherLayout(), kvpb.GateKind_GATE_KIND_MOVED), target}
 	}
+	if err := r.closeAndCheck(ctx); err != nil {
+		return err
+	}
+	r.spread = r.to.Spread
 	if err := r.mark(ctx); err != nil {
 		return err
 	}
 	for _, p := range prefixes {
 		if err := r.fence(ctx, p); err != nil {
 			return err
-		}
-	}
-	if r.checkClosed != nil {
-		if refusal := r.checkClosed(ctx); refusal != nil {
-			return errors.Join(refusal, r.withdraw(ctx, target))
 		}
 	}
 	if target.deleteFrom, err = r.keepFormerHead(ctx, target); err != nil {
@@ -122,6 +128,26 @@ func (r *replacement) exchangeKeys(ctx context.Context, load func(ctx context.Co
 	return r.open(ctx, target)
 }
 
+// closeAndCheck leaves the layout as it is, so that the namespace can serve again.
+func (r *replacement) closeAndCheck(ctx context.Context) error {
+	if r.checkClosed == nil {
+		return nil
+	}
+	r.spread = r.Record.Spread
+	present := prefixOf(access.NamespaceOf(r.Record), kvpb.GateKind_GATE_KIND_LOADING)
+	if err := r.mark(ctx); err != nil {
+		return err
+	}
+	if err := r.fence(ctx, present); err != nil {
+		return err
+	}
+	refusal := r.checkClosed(ctx)
+	if refusal == nil || r.mayBeIncomplete {
+		return refusal
+	}
+	return errors.Join(refusal, r.withdraw(ctx, present))
+}
+
 func (r *replacement) open(ctx context.Context, target *gatedPrefix) error {
 	target.gate.Kind = kvpb.GateKind_GATE_KIND_OPEN
 	return r.fence(ctx, target)
@@ -142,9 +168,9 @@ func prefixOf(layout keyspace.Namespace, kind kvpb.GateKind) *gatedPrefix {
 func (r *replacement) mark(ctx context.Context) error {
 	err := r.change(ctx, "may let clients read the namespace while it is incomplete", func(n *pdpb.Namespace, revision uint64) {
 		n.Restoring = revision
-		if n.Spread != r.to.Spread {
+		if n.Spread != r.spread {
 			n.OrderedPipelines = ordersPipelines(n)
-			n.Spread, n.SpreadAtMs = r.to.Spread, 0
+			n.Spread, n.SpreadAtMs = r.spread, 0
 		}
 	})
 	r.knowsMark = err == nil

@@ -50,6 +50,8 @@ type Restore struct {
 	Settings *bool
 	// Users makes the restore include the users, roles and quotas. NoKeys makes it leave out the keys.
 	Users, NoKeys bool
+	// UsersIfNew says that the command line has not chosen, so Run sets Users for a whole restore into a new cluster.
+	UsersIfNew bool
 	// Replace makes the backup's keys the only ones of Scope.ToNamespace.
 	Replace bool
 	// IgnoreFreeSpace lets a replacement begin although its keys may not fit on the disks.
@@ -60,6 +62,8 @@ type Restore struct {
 	source   restoreSource
 	attached backup.Attachments
 	result   Restored
+	// withoutUsers is the line of the result if Users is not set.
+	withoutUsers backup.Change
 }
 
 // Restored says what a restore has done, or what a dry run would do.
@@ -128,10 +132,13 @@ func (r *Restore) CheckComplete() error {
 	} else if len(lacking) > 1 {
 		r.Shortfalls.Addf("the restore lacks the %s and %d more", lacking[0], len(lacking)-1)
 	}
-	if r.Options.DryRun {
-		return r.Shortfalls.Err("not everything would be applied")
+	if !r.Options.Merge && r.result.Differing > 0 {
+		r.Shortfalls.Addf("clients have written %s of the backup during the restore, which has kept their values", plural.Of(r.result.Differing, "key"))
 	}
-	return r.Shortfalls.Err("not everything was applied")
+	if r.Options.DryRun {
+		return r.Shortfalls.Err("the restore would be incomplete")
+	}
+	return r.Shortfalls.Err("the restore has ended, but is incomplete")
 }
 
 // prepare opens the backup, checks its namespaces and users against the cluster, and asks for confirmation if
@@ -144,6 +151,14 @@ func (r *Restore) prepare(ctx context.Context) (err error) {
 	if err := r.planNamespaces(ctx); err != nil {
 		return err
 	}
+	r.noteLacks()
+	// Keys that exist must not give way to a copy that may be worse.
+	if r.Replace || r.Options.Replaces() {
+		if err := r.Shortfalls.Err("nothing was restored"); err != nil {
+			return err
+		}
+	}
+	r.chooseUsers(ctx)
 	if r.Users {
 		if _, err := r.restoreUsers(ctx, false); err != nil {
 			return fmt.Errorf("nothing was restored: %w", err)
@@ -184,7 +199,7 @@ func (r *Restore) restore(ctx context.Context) (err error) {
 	}
 	r.restoreRootEvents(ctx)
 	if !r.Users {
-		r.reportUsersLeftOut()
+		r.report(r.withoutUsers)
 		return nil
 	}
 	changes, err := r.restoreUsers(ctx, !r.Options.DryRun)
@@ -256,12 +271,16 @@ func (r *Restore) howToResume(cause error) string {
 	// Choose the value of --existing to recommend for the next attempt. Never choose "fail", because the next attempt
 	// would then fail on the keys that this one has written.
 	resume := backup.Skip
-	if r.Options.Existing == backup.Overwrite {
+	if r.Options.Replaces() {
 		resume = backup.Overwrite
 	}
 	flags := "--merge --existing " + string(resume)
 	if r.Options.StringsOnly {
 		flags += " --strings-only"
+	}
+	// With --merge, that is no longer the default.
+	if r.Users {
+		flags += " --users"
 	}
 	// Suggest the exact time. A relative one, such as "10m ago", would select another backup when the command is
 	// repeated.

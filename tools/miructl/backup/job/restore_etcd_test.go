@@ -40,7 +40,7 @@ func TestNoRestoreLeavesAnEtcdIncompleteOrMixed(t *testing.T) {
 		{true, true, true, shop, "consistent snapshot"},
 		{true, true, false, Scope{Prefix: "{__ns:shop", ToPrefix: "{__ns:shop"}, "the backup has no key"},
 	} {
-		r, to := newRestore(t, withEtcd(c.saved), withEtcd(c.own))
+		r, to := newRestoreWithCut(t, CutOff, withEtcd(c.saved), withEtcd(c.own))
 		to.Driver.SetLevel(level.Etcd)
 		r.Replace, r.Confirmed, r.Scope = c.replace, true, c.scope
 		_, err := r.Run(t.Context())
@@ -79,7 +79,7 @@ func TestAnEtcdThatIsCreatedWithoutItsKeysIsClosed(t *testing.T) {
 		noKeys bool
 	}{"--no-keys": {withEtcd(true), true}, "no cut": {withEtcd(true), false}, "half restored": {halfRestored, false}} {
 		t.Run(name, func(t *testing.T) {
-			r, to := newRestore(t, c.saved, nil)
+			r, to := newRestoreWithCut(t, CutOff, c.saved, nil)
 			to.Driver.SetLevel(level.Etcd)
 			r.Users, r.NoKeys = true, c.noKeys
 			again := *r

@@ -18,8 +18,12 @@ func (r *Restore) appliesSettings() bool {
 	if r.Settings != nil {
 		return *r.Settings
 	}
-	// By default, apply the backup's settings only in a complete restore into an empty cluster. Any other restore
-	// probably targets a cluster in use, which should keep its own settings.
+	return r.isWhole()
+}
+
+// isWhole reports whether all keys go into an empty cluster. Any other restore probably targets a cluster in use, which
+// keeps its own settings and users by default.
+func (r *Restore) isWhole() bool {
 	return !r.Options.Merge && !r.NoKeys && !r.Scope.partial()
 }
 
@@ -29,7 +33,7 @@ func (r *Restore) restoreSettings(ctx context.Context) error {
 	text, held := r.attached[backup.SettingsAttachment]
 	if !held {
 		change := backup.Change{What: "settings", Outcome: backup.Skipped, Note: "the backup holds none"}
-		if r.Settings != nil {
+		if r.appliesSettings() {
 			change.Outcome = backup.NotApplied
 		}
 		r.reportSetting(change)

@@ -17,6 +17,7 @@ type restoreSource struct {
 	contents backup.Contents
 	bytes    int64
 	taken    time.Time
+	cluster  string
 	excluded backup.Excluded
 	point    *backup.Point // the state to restore from a continuous backup; nil for any other backup
 	release  func()        // allows the backup's files to be pruned again; may be nil
@@ -94,7 +95,7 @@ func (r *Restore) openSingle(ctx context.Context) (backup.Attachments, error) {
 	if r.At != backup.Latest || r.ShiftExpiries {
 		return nil, exit.Misuse(fmt.Errorf("%s holds one backup, of %s: --at and --shift-expiries need one of backup follow", r.From, m.Started.Format(time.RFC3339)))
 	}
-	m.Identities, r.source.taken = r.Identities, m.Started
+	m.Identities, r.source.taken, r.source.cluster = r.Identities, m.Started, m.Cluster
 	r.source.contents, r.source.bytes, r.source.excluded = m.In(r.From), m.Bytes, m.Excluded
 	return m.Unlock(ctx, r.From)
 }
@@ -119,6 +120,7 @@ func (r *Restore) openPoint(ctx context.Context, chains []*backup.Chain) (_ back
 		s.release = s.point.Hold(ctx)
 	}
 	s.contents, s.bytes, s.excluded, s.taken = s.point, s.point.Bytes(), last.Excluded, last.Time
+	s.cluster = last.Cluster
 	if r.ShiftExpiries {
 		s.point.ShiftMs = uint64(max(0, time.Since(last.Time).Milliseconds()))
 	}

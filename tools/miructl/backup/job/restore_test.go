@@ -33,6 +33,11 @@ func twoTenants() *pdpb.AccessPolicy {
 // It returns a restore of that backup into a cluster that has the policy own.
 func newRestore(t *testing.T, saved, own *pdpb.AccessPolicy) (*Restore, admintest.Cluster) {
 	t.Helper()
+	return newRestoreWithCut(t, CutRequire, saved, own)
+}
+
+func newRestoreWithCut(t *testing.T, cut CutMode, saved, own *pdpb.AccessPolicy) (*Restore, admintest.Cluster) {
+	t.Helper()
 	from, to, at := admintest.New(t, saved), admintest.New(t, own), backup.Directory(t.TempDir())
 	for _, name := range []string{"blog", "shop"} {
 		_, err := from.Put(t.Context(), keyspace.Namespace{Name: name}.Database(0).Key([]byte("k")), nil)
@@ -41,7 +46,7 @@ func newRestore(t *testing.T, saved, own *pdpb.AccessPolicy) (*Restore, admintes
 	_, err := from.Driver.SetConfig(t.Context(), &pdpb.SetConfigRequest{Value: savedValue})
 	check(t, err)
 	terminal, shortfalls := &admintest.Terminal{}, &exit.Shortfalls{}
-	c := &Create{Cluster: from.Admin, Terminal: terminal, Shortfalls: shortfalls, To: at, Users: true, Cut: CutOff}
+	c := &Create{Cluster: from.Admin, Terminal: terminal, Shortfalls: shortfalls, To: at, Users: true, Cut: cut}
 	_, err = c.Run(t.Context())
 	check(t, err)
 	if err := shortfalls.Err("backup"); (err != nil) != access.HasRestoring(saved) {
@@ -184,7 +189,7 @@ func TestARestoreAsksTheDriverWhetherLargeMembersFit(t *testing.T) {
 	from := admintest.New(t, nil)
 	check(t, from.Redis.SAdd(t.Context(), "jobs", strings.Repeat("j", 70_000)).Err())
 	r.From = backup.Directory(t.TempDir())
-	_, err := (&Create{Cluster: from.Admin, Terminal: r.Terminal, Shortfalls: r.Shortfalls, To: r.From, Cut: CutOff}).Run(t.Context())
+	_, err := (&Create{Cluster: from.Admin, Terminal: r.Terminal, Shortfalls: r.Shortfalls, To: r.From, Cut: CutRequire}).Run(t.Context())
 	check(t, err)
 	_, err = r.Run(t.Context())
 	admintest.ExpectExit(t, err, exit.CodeRefused, "needs level 12")

@@ -75,7 +75,7 @@ func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backu
 func (r *Restore) savedUsers() (*pdpb.AccessPolicy, error) {
 	text, held := r.attached[backup.UsersAttachment]
 	if !held {
-		return nil, exit.Negative(errors.New("the backup holds no users: leave out --users, or restore one that was created with --users"))
+		return nil, exit.Negative(errors.New("the backup holds no users: leave out --users, or restore one that an administrator has created"))
 	}
 	saved, err := decodePolicy(text)
 	if err != nil {
@@ -137,14 +137,4 @@ func anyApplied(changes []backup.Change) bool {
 		}
 	}
 	return false
-}
-
-// reportUsersLeftOut notes in the result that no users were restored. The note says whether the backup has users that
-// --users would restore.
-func (r *Restore) reportUsersLeftOut() {
-	note := "the backup holds none (see backup create --users)"
-	if _, held := r.attached[backup.UsersAttachment]; held {
-		note = "--users restores them"
-	}
-	r.report(backup.Change{What: "users, roles and quotas", Outcome: backup.Skipped, Note: note})
 }

@@ -20,6 +20,8 @@ type StandbyResult struct {
 	backup.StandbyStatus
 	// Excluded lists the namespaces that the backup leaves out. Their keys are therefore missing from this cluster.
 	Excluded backup.Excluded
+	// Mixed says that the keys may not be those of one delta.
+	Mixed bool
 }
 
 // Promote turns the standby into a normal cluster. It applies the remaining incremental backups, and then lets
@@ -108,5 +110,5 @@ func (r *Standby) resultOf(ctx context.Context, s *backup.Standby) StandbyResult
 	if err != nil {
 		r.Terminal.Warnf("cannot tell whether the backup leaves out namespaces: %v", err)
 	}
-	return StandbyResult{s.Status(), excluded}
+	return StandbyResult{s.Status(), excluded, s.MayBeMixed()}
 }
