@@ -136,3 +136,33 @@ func TestPipelinesOnHotKeysAllSucceedAndShareTransactions(t *testing.T) {
 		t.Error("no two pipelines have shared a transaction")
 	}
 }
+
+// Locks would cost log entries, and abort the transactions that write the keys.
+func TestPipelinedReadsOfChangingKeysTakeNoLocks(t *testing.T) {
+	h := livetest.Open(t, 8, router.Config{})
+	keys := livetest.KeysOfStores(h, 3)
+	h.Put(t, keys[0], "v")
+	var versions atomic.Uint64
+	h.Play(func(_ ident.StoreID, r *kvpb.Request, serve func() *kvpb.Response) (*kvpb.Response, bool) {
+		if r.GetTxnPrepare() != nil {
+			t.Error("a read takes locks")
+		}
+		if !r.GetFetch().GetUnconfirmed() {
+			return nil, false
+		}
+		response := serve()
+		response.GetFetch().Version = 0
+		for _, record := range response.GetFetch().Records {
+			record.Version = 1<<40 + versions.Add(1) // the second fetch finds another
+		}
+		return response, true
+	})
+	var commands []string
+	for i := range 90 {
+		commands = append(commands, "get "+keys[i%3])
+	}
+	got := strings.Join(sendPipeline(redistest.Dial(t, h.Router.RedisAddr()), commands...), " ") + " "
+	if got != strings.Repeat("$1 $-1 $-1 ", 30) || versions.Load() == 0 {
+		t.Errorf("after %d changes: %s", versions.Load(), got)
+	}
+}

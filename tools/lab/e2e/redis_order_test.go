@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -10,8 +12,7 @@ import (
 )
 
 // orderLayouts returns a client of each of two routers, for the root and for a new spread namespace.
-func orderLayouts(t *testing.T) map[string][]*redis.Client {
-	c := console{startCluster(t, 3, 8), t.TempDir()}
+func orderLayouts(t *testing.T, c console) map[string][]*redis.Client {
 	token := c.save("token", "namespace create wiki --spread --with-user")
 	layouts := map[string][]*redis.Client{}
 	for _, router := range []*process{c.router, c.secondRouter()} {
@@ -27,9 +28,21 @@ func orderLayouts(t *testing.T) map[string][]*redis.Client {
 
 func TestEndToEndPipelinesTakeEffectInOrder(t *testing.T) {
 	t.Parallel()
-	for name, clients := range orderLayouts(t) {
+	c := console{startCluster(t, 3, 8), t.TempDir()}
+	layouts := orderLayouts(t, c)
+	for name, clients := range layouts {
 		t.Run(name+", a write and a read", func(t *testing.T) { expectOneToSeeTheOther(t, clients) })
 		t.Run(name+", hot keys", func(t *testing.T) { expectCountersInOrder(t, clients) })
+	}
+	for _, mode := range []string{"concurrent", "ordered"} {
+		c.run("namespace set wiki --pipelines " + mode)
+		c.expect("namespace show wiki", 0, "pipelines   "+mode)
+		eventually(t, time.Minute, "the connection to follow", func() error {
+			if info := layouts["spread"][0].Info(t.Context(), "miruvor").Val(); !strings.Contains(info, "pipelines:"+mode) {
+				return errors.New(info)
+			}
+			return nil
+		})
 	}
 }
 

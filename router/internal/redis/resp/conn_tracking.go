@@ -113,6 +113,8 @@ func (c *conn) track(cmd *command, requests []commands.KeyRequest, r commands.Re
 	}
 }
 
+func (c *conn) ignoresOwnWrites() bool { return c.tracker != nil && c.tracker.noLoop }
+
 // recordWrite tells CLIENT TRACKING which keys the connection's own request may have changed, judging by the
 // response.
 func (t *tracker) recordWrite(req *commands.KeyRequest, response *kvpb.Response) {
