@@ -130,7 +130,8 @@ type Config struct {
 	// or 256 MiB.
 	HTTPMaxBodyBytes int64
 	// HTTPHosts lists the names that HTTP requests may have in their Host header. IP addresses, localhost and the
-	// names in ConsoleHosts need not be listed. An empty list allows every name.
+	// names in the router's addresses and in ConsoleHosts need not be listed. If the list is empty, TLS or required
+	// users allow every name.
 	HTTPHosts []string
 	// EtcdAddr serves etcd's v3 API, as gRPC and JSON. The default is Off.
 	EtcdAddr string
@@ -227,7 +228,8 @@ type Config struct {
 	// After that time the router refuses all clients. With the default of 0, it keeps serving with the list that it
 	// has.
 	MaxAccessAge time.Duration
-	// Insecure silences the warning about a cluster without authentication.
+	// Insecure silences the warning about a cluster without authentication. Without it, the [Daemon] also refuses the
+	// clients of such a cluster that are beyond loopback and have no certificate or credentials.
 	Insecure bool
 	// Log may be nil, which disables logging.
 	Log *slog.Logger

@@ -13,7 +13,8 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.HTTPAddr, "http-addr", defaults.HTTPAddr, "serve HTTP/JSON on this `address`, or \"off\"")
 	f.IntVar(&c.HTTPMaxClients, "http-max-clients", 0, "maximum HTTP client `connections`"+clientsDefault)
 	f.StringSliceVar(&c.HTTPHosts, "http-hosts", nil,
-		"serve HTTP, also on --etcd-addr, only under these comma-separated host `names`, localhost and IP addresses, which stops DNS rebinding (default any name)")
+		"serve HTTP, also on --etcd-addr, only under these comma-separated host `names`, those in the router's addresses, localhost and IP addresses, "+
+			"which stops DNS rebinding (default any name with TLS or users, and otherwise no further one)")
 	f.BoolVar(&c.NoConsole, "no-console", false, "do not serve the console at /console/ of --http-addr")
 	f.BoolVar(&c.AdminActions, "admin-actions", false,
 		"let administrators change the cluster in the console; without users, let every client of this router administer "+
