@@ -52,9 +52,9 @@ func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond f
 		go func() { respond(s.scanner.Page(transact.WithFreeze(internalCtx, o.FreezeID), page, s.until(o))) }()
 		return
 	}
-	// Validate the request. Skip that for FetchNodes, ScanPage, LargeTxn and SetFreeze, because request.CheckOwn accepts
+	// Validate the request. Skip that for Fetch, FetchNodes, ScanPage, LargeTxn and SetFreeze, because request.CheckOwn accepts
 	// only the request types of the public API.
-	if r.GetFetchNodes() == nil && r.GetScanPage() == nil && r.GetLargeTxn() == nil && r.GetSetFreeze() == nil {
+	if r.GetFetch() == nil && r.GetFetchNodes() == nil && r.GetScanPage() == nil && r.GetLargeTxn() == nil && r.GetSetFreeze() == nil {
 		if d := request.CheckOwn(r); d != nil {
 			respond(kvpb.ErrorResponse(d))
 			return

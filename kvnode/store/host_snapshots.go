@@ -76,6 +76,7 @@ func (rh *replicaHost) Submit(p *fsm.Proposal) {
 // propose passes a write to Raft, unless a snapshot holds its keys back for a moment (B29).
 func (h *replicaHandle) propose(p *fsm.Proposal) {
 	if !h.cuts.Parks(p) {
+		h.raft.SettleAbsences(&p.Command, h.locks)
 		h.raft.Propose(p)
 	}
 }

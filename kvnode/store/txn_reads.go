@@ -96,6 +96,7 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	if !r.reserveReply(len(ask.Keys) * recordOverhead) {
 		return nil, errReplyBudgetFull
 	}
+	response.Absences = r.txnRead.locks.Absences.Watch(ask.Keys, ask.WatchAbsences)
 	f := fetcher{request: r, omitValues: ask.OmitValues, room: bound(ask.MaxBytes, command.MaxTxnReturned)}
 	f.records = make([]kvpb.GetResponse, len(ask.Keys))
 	f.stamps = make([]uint64, len(ask.Keys))

@@ -3297,7 +3297,10 @@ type Compare struct {
 	// Required with a key.
 	Condition *Condition `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
 	// Instead of key and condition. Not together with else_ops. Needs feature level 14.
-	Range         *RangeCondition `protobuf:"bytes,3,opt,name=range,proto3" json:"range,omitempty"`
+	Range *RangeCondition `protobuf:"bytes,3,opt,name=range,proto3" json:"range,omitempty"`
+	// Set by routers, with the condition absent: the key must not have been created since FetchResponse.absences
+	// returned this number. The comparison may also fail after a change of the leader. An older store ignores this.
+	Absence       uint64 `protobuf:"fixed64,4,opt,name=absence,proto3" json:"absence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3351,6 +3354,13 @@ func (x *Compare) GetRange() *RangeCondition {
 		return x.Range
 	}
 	return nil
+}
+
+func (x *Compare) GetAbsence() uint64 {
+	if x != nil {
+		return x.Absence
+	}
+	return 0
 }
 
 // RangeCondition holds if the range has exactly these records: none has changed or gone, and no other
@@ -5360,7 +5370,9 @@ type FetchRequest struct {
 	// As in a get.
 	Unconfirmed bool `protobuf:"varint,5,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	// If the shard has had no write since this version, the response may say only that. Zero means none.
-	KnownVersion  uint64 `protobuf:"varint,6,opt,name=known_version,json=knownVersion,proto3" json:"known_version,omitempty"`
+	KnownVersion uint64 `protobuf:"varint,6,opt,name=known_version,json=knownVersion,proto3" json:"known_version,omitempty"`
+	// Unless zero, a random number that asks for FetchResponse.absences.
+	WatchAbsences uint64 `protobuf:"fixed64,7,opt,name=watch_absences,json=watchAbsences,proto3" json:"watch_absences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5437,6 +5449,13 @@ func (x *FetchRequest) GetKnownVersion() uint64 {
 	return 0
 }
 
+func (x *FetchRequest) GetWatchAbsences() uint64 {
+	if x != nil {
+		return x.WatchAbsences
+	}
+	return 0
+}
+
 type FetchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each key. Without an op, a collection has its type and no value.
@@ -5447,7 +5466,9 @@ type FetchResponse struct {
 	// The shard's version before the keys were read.
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// The shard is still at known_version, and the other fields are empty.
-	Unchanged     bool `protobuf:"varint,4,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	Unchanged bool `protobuf:"varint,4,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	// One for each key, for Compare.absence. An older store returns none.
+	Absences      []uint64 `protobuf:"fixed64,5,rep,packed,name=absences,proto3" json:"absences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5508,6 +5529,13 @@ func (x *FetchResponse) GetUnchanged() bool {
 		return x.Unchanged
 	}
 	return false
+}
+
+func (x *FetchResponse) GetAbsences() []uint64 {
+	if x != nil {
+		return x.Absences
+	}
+	return nil
 }
 
 // CountersRequest reads the keys and bytes that one shard holds of some namespaces. It needs feature level 9.
@@ -13641,11 +13669,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x06atomic\x18\x02 \x01(\bR\x06atomic\"d\n" +
 	"\x12BatchWriteResponse\x124\n" +
 	"\aanswers\x18\x01 \x03(\v2\x1a.miruvor.kv.v1.WriteAnswerR\aanswers\x12\x18\n" +
-	"\aapplied\x18\x02 \x01(\bR\aapplied\"\x88\x01\n" +
+	"\aapplied\x18\x02 \x01(\bR\aapplied\"\xa2\x01\n" +
 	"\aCompare\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x126\n" +
 	"\tcondition\x18\x02 \x01(\v2\x18.miruvor.kv.v1.ConditionR\tcondition\x123\n" +
-	"\x05range\x18\x03 \x01(\v2\x1d.miruvor.kv.v1.RangeConditionR\x05range\"\x85\x01\n" +
+	"\x05range\x18\x03 \x01(\v2\x1d.miruvor.kv.v1.RangeConditionR\x05range\x12\x18\n" +
+	"\aabsence\x18\x04 \x01(\x06R\aabsence\"\x85\x01\n" +
 	"\x0eRangeCondition\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x16\n" +
@@ -13802,7 +13831,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aTxnLock\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\x12\x12\n" +
-	"\x04hash\x18\x03 \x01(\aR\x04hash\"\xb9\x01\n" +
+	"\x04hash\x18\x03 \x01(\aR\x04hash\"\xe0\x01\n" +
 	"\fFetchRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1f\n" +
 	"\vomit_values\x18\x02 \x01(\bR\n" +
@@ -13810,12 +13839,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\x12\x10\n" +
 	"\x03ops\x18\x04 \x03(\fR\x03ops\x12 \n" +
 	"\vunconfirmed\x18\x05 \x01(\bR\vunconfirmed\x12#\n" +
-	"\rknown_version\x18\x06 \x01(\x04R\fknownVersion\"\x95\x01\n" +
+	"\rknown_version\x18\x06 \x01(\x04R\fknownVersion\x12%\n" +
+	"\x0ewatch_absences\x18\a \x01(\x06R\rwatchAbsences\"\xb1\x01\n" +
 	"\rFetchResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.miruvor.kv.v1.GetResponseR\arecords\x12\x16\n" +
 	"\x06stamps\x18\x02 \x03(\x04R\x06stamps\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tunchanged\x18\x04 \x01(\bR\tunchanged\"\x9e\x01\n" +
+	"\tunchanged\x18\x04 \x01(\bR\tunchanged\x12\x1a\n" +
+	"\babsences\x18\x05 \x03(\x06R\babsences\"\x9e\x01\n" +
 	"\x0fCountersRequest\x12\x1e\n" +
 	"\n" +
 	"namespaces\x18\x01 \x03(\fR\n" +

@@ -2531,6 +2531,12 @@ func (m *Compare) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Absence != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Absence))
+		i--
+		dAtA[i] = 0x21
+	}
 	if m.Range != nil {
 		size, err := m.Range.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -4498,6 +4504,12 @@ func (m *FetchRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.WatchAbsences != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.WatchAbsences))
+		i--
+		dAtA[i] = 0x39
+	}
 	if m.KnownVersion != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.KnownVersion))
 		i--
@@ -4578,6 +4590,15 @@ func (m *FetchResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Absences) > 0 {
+		for iNdEx := len(m.Absences) - 1; iNdEx >= 0; iNdEx-- {
+			i -= 8
+			binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Absences[iNdEx]))
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Absences)*8))
+		i--
+		dAtA[i] = 0x2a
 	}
 	if m.Unchanged {
 		i--
@@ -13827,6 +13848,9 @@ func (m *Compare) SizeVT() (n int) {
 		l = m.Range.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.Absence != 0 {
+		n += 9
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -14584,6 +14608,9 @@ func (m *FetchRequest) SizeVT() (n int) {
 	if m.KnownVersion != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.KnownVersion))
 	}
+	if m.WatchAbsences != 0 {
+		n += 9
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -14612,6 +14639,9 @@ func (m *FetchResponse) SizeVT() (n int) {
 	}
 	if m.Unchanged {
 		n += 2
+	}
+	if len(m.Absences) > 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(len(m.Absences)*8)) + len(m.Absences)*8
 	}
 	n += len(m.unknownFields)
 	return n
@@ -23796,6 +23826,16 @@ func (m *Compare) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 4:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Absence", wireType)
+			}
+			m.Absence = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Absence = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -28591,6 +28631,16 @@ func (m *FetchRequest) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 					break
 				}
 			}
+		case 7:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field WatchAbsences", wireType)
+			}
+			m.WatchAbsences = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.WatchAbsences = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -28799,6 +28849,58 @@ func (m *FetchResponse) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				}
 			}
 			m.Unchanged = bool(v != 0)
+		case 5:
+			if wireType == 1 {
+				var v uint64
+				if (iNdEx + 8) > l {
+					return io.ErrUnexpectedEOF
+				}
+				v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+				iNdEx += 8
+				m.Absences = append(m.Absences, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				elementCount = packedLen / 8
+				if elementCount != 0 && len(m.Absences) == 0 {
+					m.Absences = make([]uint64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint64
+					if (iNdEx + 8) > l {
+						return io.ErrUnexpectedEOF
+					}
+					v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+					iNdEx += 8
+					m.Absences = append(m.Absences, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Absences", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -16,8 +16,8 @@ import (
 func (c *Cluster) mergedPage(store ident.StoreID, target *shard, r *kvpb.Request) *kvpb.Response {
 	ask := r.GetScanPage()
 	shards, leftOut := c.servable(store, target, ask.Others, ask.Stale != nil)
-	shards = slices.DeleteFunc(shards, func(s *shard) bool { // Only the page of a single shard heeds a freeze.
-		if !s.data.Frozen() {
+	shards = slices.DeleteFunc(shards, func(s *shard) bool { // Only the page of a single shard heeds a freeze or a lock.
+		if !s.data.Frozen() && !s.data.Txns().Locked() {
 			return false
 		}
 		leftOut = append(leftOut, uint64(s.id))

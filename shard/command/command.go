@@ -48,6 +48,9 @@ type Condition struct {
 	OmitValue bool
 	Version   uint64 // the expected version, if the guard is IfVersion
 	Value     []byte // the expected value, if the guard is IfValue
+	// Absence, with IfAbsent in a comparison, is the ID of the absence that must have lasted (fsm.Absences). The leader
+	// checks it, so it is not encoded in log entries.
+	Absence uint64
 }
 
 // Lifetime says how a write sets the key's expiry: never, after a duration, at a given time, or unchanged.

@@ -261,6 +261,9 @@ func holds(c *command.Condition, r *keys.Record) (held, known bool) {
 	return false, false
 }
 
+// Witness is a [Store] that must learn of each write whose record has expired already, although it stores none.
+type Witness interface{ NotePassing(key []byte) }
+
 // change executes a write and fills in its outcome. The caller has checked the write's condition. "stored" is the
 // key's current record. "before" is the same record, or nil if it has expired.
 func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out *Outcome) (err error) {
@@ -273,6 +276,9 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 	next, action := operate(c, before, now, out)
 	out.Applied = action != reject
 	if action == store && c.Expiry.Timed() && next.Expired(now) {
+		if w, ok := e.Store.(Witness); ok {
+			w.NotePassing(c.Key)
+		}
 		if stored == nil {
 			return nil
 		}

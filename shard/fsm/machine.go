@@ -273,6 +273,7 @@ func (m *Machine) raiseFence(f command.Fence, run *Run) {
 // Committed tells the machine that the batch has been written.
 func (m *Machine) Committed() {
 	m.committedState, m.committedConf = m.state, m.conf
+	m.txns.table.Absences.end(m.overlay.written)
 	m.overlay.clear()
 	m.trees.clear()
 	m.counters.shrink()

@@ -29,6 +29,9 @@ import (
 // Only the goroutine that applies entries changes the table. That goroutine holds mu for writing, but reads without
 // mu.
 type Txns struct {
+	// Absences has its own rules of access.
+	Absences Absences
+
 	loaded   atomic.Bool
 	locked   atomic.Bool // set while any transaction holds locks in this shard
 	removals removals

@@ -89,6 +89,7 @@ func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 	if !known {
 		return write.Response(&c, &effect.Outcome{Refusal: effect.Unsupported}, s.id)
 	}
+	s.Txns().Absences.Settle(&c, func([]byte) bool { return false })
 	if session := r.Session; session.GetClient() != 0 && request.Writes(r) {
 		c.Session = command.Session{
 			Client: session.Client, Sequence: session.Sequence, AnsweredBelow: session.AnsweredBelow, FirstSent: session.FirstSentMs,

@@ -28,7 +28,7 @@ func (s *Shard) fetch(r *kvpb.FetchRequest, nowMs uint64) *kvpb.Response {
 	}
 	s.Apply(command.Command{Kind: command.Tick}, nowMs)
 	state := s.machine.State()
-	got := &kvpb.FetchResponse{Version: state.Version()}
+	got := &kvpb.FetchResponse{Version: state.Version(), Absences: s.Txns().Absences.Watch(r.Keys, r.WatchAbsences)}
 	room := min(int(cmp.Or(r.MaxBytes, command.MaxTxnReturned)), command.MaxTxnReturned)
 	for i, key := range r.Keys {
 		if blockers := s.Txns().BlockingRead(key, state.Time, nil); len(blockers) > 0 {

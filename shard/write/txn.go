@@ -183,6 +183,7 @@ func ofTxnOp(op *kvpb.TxnOp) Write {
 func compareCommand(compare *kvpb.Compare) (c command.Command) {
 	w := Write{Op: command.Compare, Key: compare.GetKey(), Condition: compare.GetCondition()}
 	w.fill(&c)
+	c.Condition.Absence = compare.GetAbsence()
 	return c
 }
 

@@ -43,6 +43,11 @@ func (t *Txn) beginRead() phase {
 		t.failedReads = maxReads
 		return nil
 	}
+	// Only a leader that proposes the transaction can check an absence (X63).
+	if slices.ContainsFunc(r.txn.Compare, func(c *kvpb.Compare) bool { return c.Absence != 0 }) {
+		t.failedReads = maxReads
+		return nil
+	}
 	for _, f := range r.fetches {
 		if t.coordinator.isUnavailable(f.route.Shard, t.now) {
 			t.unavailable(f.route.Shard)

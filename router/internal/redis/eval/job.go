@@ -80,9 +80,6 @@ type Job struct {
 	// extraRequests is how many more requests to charge to the user's rate quota when the job ends. The command was
 	// already charged on arrival, but a script may then use more keys than it has declared.
 	extraRequests int
-	// found collects the keys that existed when the job's current run used them. It is nil unless RecordFoundKeys was
-	// called.
-	found map[string]bool
 	// unpacedBytes measures the job's work since Job.Pace last let other jobs run. It counts the bytes that were
 	// read, plus a fixed cost for each request.
 	unpacedBytes int
@@ -144,16 +141,6 @@ func (j *Job) SetName(name string) { j.submission.Name = name }
 // SetCommandBytes tells the job how much memory the connection holds for its command.
 func (j *Job) SetCommandBytes(n int) { j.commandBytes = n }
 
-// RecordFoundKeys tells the job to remember every existing key that it uses. FoundKeys returns those keys.
-//
-// This supports WATCH on a missing key. If the job later sees that key, the connection learns that the key was
-// created after the WATCH. The next EXEC must then fail, even if the key has been deleted in the meantime.
-func (j *Job) RecordFoundKeys() { j.found = map[string]bool{} }
-
-// FoundKeys returns the keys that existed when the job's last run used them, each with its database's prefix. It
-// returns nil unless RecordFoundKeys was called.
-func (j *Job) FoundKeys() map[string]bool { return j.found }
-
 // Prepare returns the job in the form that the runner takes, with a deadline that counts from now. The callback is
 // called once, when the job has ended.
 func (j *Job) Prepare(respond func(*kvpb.Response)) *optimistic.Job {
@@ -182,7 +169,6 @@ func (j *Job) config() *Config { return &j.session.evaluator.config }
 // run executes the job's commands once.
 func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
 	j.begin(ctx, tx)
-	tx.Found = j.found
 	if err := j.body(j); err != nil {
 		return err
 	}
@@ -193,7 +179,6 @@ func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
 // begin drops the results of the previous run.
 func (j *Job) begin(ctx context.Context, tx *optimistic.Tx) {
 	j.release()
-	clear(j.found)
 	j.ctx = ctx
 	j.tx = tx
 	j.quotaWait = guard.Wait{Arrived: time.Now(), Context: ctx, Deadline: j.submission.Deadline, Pacer: tx, StopsEviction: tx.FreezeID() != 0}

@@ -15,6 +15,8 @@ import (
 type change struct {
 	// newValue is true if the job has replaced the key's value. Deleting the key counts as replacing its value.
 	newValue bool
+	// created is true if the job has written the key while it was absent, or had not been read.
+	created bool
 	// onlyEdited is true if the new value has come from edits of the string that the key held before the job.
 	onlyEdited bool
 	// ownsValue is true if nothing else refers to the bytes of the key's value, so that the job may edit them in
@@ -105,6 +107,8 @@ func (all *changes) add(e *entry, condition *kvpb.Condition) {
 // on a collection.
 func (e *entry) write(condition *kvpb.Condition) write.Write {
 	switch {
+	case !e.exists && e.created:
+		return write.Write{Op: command.Put, Key: e.key, Expiry: expiredAtOnce}
 	case !e.exists:
 		return write.Write{Op: command.Delete, Key: e.key}
 	// If only the expiry has changed, send an Expire. It needs no "key exists" condition, because an Expire fails on

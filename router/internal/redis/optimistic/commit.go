@@ -43,6 +43,8 @@ type commit struct {
 	// wideParts is true if a commit with several hashes needs the work of a wide transaction (X50). One that is wide by
 	// its size is recognized when it is sent.
 	wideParts bool
+	// hasAbsences is true if a comparison names an absence (absences.go).
+	hasAbsences bool
 	// storeBytes is set if the commit is sent in pieces. It is the memory that a store needs to apply them.
 	storeBytes int
 }
@@ -51,11 +53,12 @@ type commit struct {
 // to be consistent, no request is needed. The result is then an empty commit.
 func (tx *Tx) commitRequest() commit {
 	writes := tx.accepted.writes
-	if len(writes) == 0 && tx.needsNoComparison() {
+	if len(writes) == 0 && len(tx.absences) == 0 && tx.needsNoComparison() {
 		return commit{}
 	}
 	c := tx.comparison()
 	tx.listed.addTo(&c)
+	tx.absences.addTo(&c)
 	c.txn.ThenOps = writes
 	if tx.needsPieces(&c) {
 		c.txn.ElseOps, c.storeBytes = nil, tx.storeBytes(&c)
@@ -83,7 +86,7 @@ func (tx *Tx) commitAsPut() (c commit, ok bool) {
 		return c, false
 	}
 	put := tx.accepted.writes[0].GetWrite().GetPut()
-	if put == nil {
+	if put == nil || put.Expiry == expiredAtOnce || len(tx.absences) > 0 {
 		return c, false
 	}
 	put.Condition = conditionOf(tx.reads[string(put.Key)].GetResponse)

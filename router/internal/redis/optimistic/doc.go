@@ -42,6 +42,7 @@
 //	the random numbers and times of a job's runs    readahead_chance.go
 //	what a commit holds, and how it is sent         changes.go, commit.go
 //	how the ranges of KEYS and SCAN are compared    listing.go
+//	how WATCH depends on an absent key              absences.go
 //	when reads are validated before the commit      validate.go
 //	from which moment a TTL counts                  clock.go
 //	when a job may use the router's clock           clock_check.go

@@ -247,10 +247,9 @@ func TestAFailedMSETNXUsesNoKeyAfterTheOneThatExists(t *testing.T) {
 		batch.Writes = append(batch.Writes, write.ToBatch(put.Request()))
 	}
 	runJob(t, shardWith(t, &write.Write{}), func(tx *Tx) error {
-		tx.Found = map[string]bool{}
 		response, err := tx.Do(&kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: batch}})
-		if response.GetBatchWrite().GetApplied() || len(tx.Found) != 1 {
-			t.Errorf("%v, and these keys count as existing: %v", response, tx.Found)
+		if response.GetBatchWrite().GetApplied() || tx.compared != 2 {
+			t.Errorf("%v, and %d keys count as read", response, tx.compared)
 		}
 		return err
 	})

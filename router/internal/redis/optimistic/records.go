@@ -96,7 +96,7 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 	if p := &s.tx.savepoint; p.open {
 		p.entries = append(p.entries, e)
 	}
-	e.written = true
+	e.written, e.created = true, e.created || (!e.exists && !c.Deleted)
 	if c.String != nil {
 		return 0, s.storeEdited(e, &c)
 	}
@@ -119,7 +119,7 @@ var never = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}}
 // must send. For an op on a collection, use afterOp instead.
 func (s *records) changed(e entry, c *effect.Change) entry {
 	if c.Deleted {
-		return entry{key: e.key, hash: e.hash, blind: e.blind, written: true, newExpiry: never, change: change{newValue: true, expiry: never}}
+		return entry{key: e.key, hash: e.hash, blind: e.blind, written: true, newExpiry: never, change: change{newValue: true, created: e.created, expiry: never}}
 	}
 	if c.Kind != command.Expire {
 		e.onlyEdited = c.String != nil && e.exists && (e.onlyEdited || !e.newValue)

@@ -24,6 +24,10 @@ func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 		c := write.ReadOf(get)
 		return tx.get(&c)
 	}
+	// Only an EXEC names absences, and it has no other branch.
+	if last, err := tx.absencesLast(r.GetTxn().GetCompare()); !last {
+		return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: &kvpb.TxnResponse{Applied: true}}}, err
+	}
 	c, known := write.CommandOf(r)
 	if !known {
 		return write.Response(&c, &effect.Outcome{Refusal: effect.Unsupported}, 0), nil

@@ -31,10 +31,6 @@ import (
 //   - A key is loaded at most once per attempt, so all jobs of the attempt see the same version of it.
 //   - The memory budget is charged before data is added.
 type Tx struct {
-	// Found collects the keys that the job has found to exist or has created. To turn that on, the job sets Found to
-	// a non-nil map.
-	Found map[string]bool
-
 	// runner is the Runner that runs the round. It is nil during the trial run of a job without declared keys. That
 	// run only finds a key by which to choose the job's queue (Runner.locate).
 	runner *Runner
@@ -76,6 +72,8 @@ type Tx struct {
 	contention contention
 	// accepted holds the writes of the jobs that have succeeded in this attempt.
 	accepted changes
+	// absences holds the watched absences that the commit must check.
+	absences absences
 	// nodes holds the parts of collections (B+tree nodes) that this attempt has fetched or changed.
 	nodes nodes
 	// pages holds the key ranges that this attempt has read by scans.
@@ -296,7 +294,6 @@ func (tx *Tx) load(key []byte) (entry, error) {
 		tx.contention.noteRead(tx.job, key)
 	}
 	if used {
-		tx.recordFound(e)
 		return e, nil
 	}
 	if noEntry, err := tx.pages.load(tx, key); noEntry || err != nil {
@@ -352,12 +349,5 @@ func (tx *Tx) store(e entry) error {
 	}
 	tx.mu.Unlock()
 	tx.size = grown
-	tx.recordFound(e)
 	return nil
-}
-
-func (tx *Tx) recordFound(e entry) {
-	if tx.Found != nil && e.exists {
-		tx.Found[string(e.key)] = true
-	}
 }

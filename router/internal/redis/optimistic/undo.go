@@ -11,7 +11,7 @@ import (
 
 // begin prepares the Tx for a run of the job.
 func (tx *Tx) begin(j *Job) {
-	tx.job, tx.first, tx.Found = j, nil, nil
+	tx.job, tx.first = j, nil
 	tx.namespace = j.Namespace
 	if j.oneHash {
 		tx.first = j.Keys[0]
@@ -78,6 +78,7 @@ func (tx *Tx) reset() {
 	tx.readBytes = 0
 	tx.size = size{}
 	tx.accepted = changes{}
+	tx.absences = nil
 	tx.renames = nil
 	tx.nodes = nodes{}
 	tx.pages = pageReader{}

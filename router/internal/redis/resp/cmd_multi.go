@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"slices"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/redislimit"
@@ -13,14 +12,15 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
-	"github.com/miruvor/miruvor/shard/write"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
 )
 
 // transaction is what a connection has collected for its next EXEC (T6).
 //
 // Nothing is locked, and nothing reaches a store between MULTI and EXEC. WATCH reads the versions of its keys, and
-// EXEC sends those versions as comparisons together with the queued commands. A missing key has no version, so EXEC
-// checks that it is still missing. EXEC also fails if the client has seen that key exist meanwhile (conn.noticeKey).
+// EXEC sends those versions as comparisons together with the queued commands. A missing key has no version, so its
+// leader gives its absence an ID instead (fsm.Absences).
 //
 // Commands such as WATCH update this struct only when their reply is written. The connection writes those replies
 // before it parses MULTI. So even in a pipeline, MULTI sees the updates.
@@ -34,6 +34,7 @@ type transaction struct {
 	queue   []invocation
 
 	watched   map[string]*kvpb.Compare
+	absences  int  // how many of the watched keys were missing
 	watchLost bool // EXEC must fail: a WATCH failed, or a key is known to have changed
 
 	bytes int // the size of the queued commands and watched keys, which is charged to Server.budget
@@ -89,9 +90,6 @@ func runMulti(c *conn, q wire.Command) {
 		c.addReply(commands.Fails("ERR MULTI calls can not be nested"), q.Bytes)
 		return
 	}
-	if c.batch.observe != nil {
-		c.executeBatch()
-	}
 	c.tx.open = true
 	c.addReply(commands.ReplyOK, q.Bytes)
 }
@@ -140,62 +138,36 @@ func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) error {
 	if c.tx.watched == nil {
 		c.tx.watched = map[string]*kvpb.Compare{}
 	}
+	var absent [][]byte
 	for i, key := range keys {
-		invalid, key := c.database.Invalid(key), c.database.Key(key)
+		invalid, key := c.database.Invalid(key), bytes.Clone(c.database.Key(key))
 		if invalid || c.tx.watched[string(key)] != nil {
 			continue
 		}
 		if err := c.growTransaction(2*len(key) + entryOverhead); err != nil {
 			return err
 		}
-		c.tx.watched[string(key)] = optimistic.Unchanged(bytes.Clone(key), responses[i].GetGet())
+		c.tx.watched[string(key)] = optimistic.Unchanged(key, responses[i].GetGet())
 		if !responses[i].GetGet().GetFound() {
-			c.batch.observe = c.noticeResponse
+			absent = append(absent, key)
 		}
+	}
+	return c.watchAbsent(absent)
+}
+
+func (c *conn) watchAbsent(keys [][]byte) error {
+	c.tx.absences += len(keys)
+	if c.tx.absences > shardcmd.MaxAbsences {
+		return redislimit.Request.Errorf("ERR a connection can watch at most %d keys that do not exist: watch fewer at once", shardcmd.MaxAbsences)
+	}
+	compares, err := c.server.runner.WatchAbsent(keys, transact.Options{})
+	if err != nil {
+		return commands.ReplyError(err)
+	}
+	for _, compare := range compares {
+		c.tx.watched[string(compare.Key)] = compare
 	}
 	return nil
-}
-
-// noticeKey is called whenever a reply shows the client that a key exists. If the client watches that key, and the
-// key was missing at the time of the WATCH, the next EXEC must fail. The key includes its database prefix.
-//
-// EXEC itself only checks that such a key is still missing. It would not notice that the key was created, read by
-// this client, and deleted again.
-func (c *conn) noticeKey(key []byte) {
-	if c.tx.watched[string(key)].GetCondition().GetAbsent() {
-		c.tx.watchLost = true
-	}
-}
-
-func (c *conn) noticeResponse(req *batchRequest, response *kvpb.Response) {
-	switch batch := response.GetBatchWrite(); {
-	case req.job != nil:
-		for key := range req.job.FoundKeys() {
-			c.noticeKey([]byte(key))
-		}
-	case batch != nil: // an atomic batch, such as MSETNX
-		for i, w := range req.Request.GetBatchWrite().GetWrites() {
-			if batch.Applied || showsKey(commands.NthResponse(batch, i)) {
-				c.noticeKey(write.Of(w).Key)
-			}
-		}
-	// This case applies if the response shows that the key exists. A put of an atomic MSET (req.group != nil) needs
-	// its own check. Its response may lack the key's version, which showsKey relies on.
-	case showsKey(response), req.group != nil && response.GetPut().GetApplied():
-		c.noticeKey(req.Key)
-	}
-}
-
-// showsKey reports whether a response suggests that the request's key existed, either before or after the request. It
-// also returns true for an error, because the key may have existed.
-func showsKey(response *kvpb.Response) bool {
-	// A write with the option IFNE ("if not equal") is sent as a Txn that compares the key's value. If the comparison
-	// has succeeded, the key exists. Otherwise check the answers to the Txn's operations.
-	if txn := response.GetTxn(); txn != nil {
-		return txn.Succeeded || slices.ContainsFunc(txn.Answers, func(a *kvpb.TxnAnswer) bool { return showsKey(write.FromTxn(a)) })
-	}
-	r := write.ResultOf(response)
-	return response.GetError() != nil || response.GetGet().GetFound() || r.Existed || r.Previous != nil || r.Version != 0
 }
 
 func runUnwatch(c *conn, _ [][]byte) (errText string) {
@@ -247,7 +219,7 @@ func (c *conn) growTransaction(n int) error {
 func (c *conn) endTransaction() {
 	c.server.budget.Release(budget.Cost(c.tx.bytes))
 	c.server.lasting.Release(c.tx.owner, c.tx.lasting)
-	c.tx, c.batch.observe = transaction{}, nil
+	c.tx = transaction{}
 }
 
 // expireTransaction frees a transaction's memory and makes its EXEC fail. It does not end an open MULTI, because the

@@ -15,9 +15,6 @@ import (
 
 // planJob returns the plan of a command that runs as a job of package eval.
 func (c *conn) planJob(j *eval.Job, reply commands.Reply) commandPlan {
-	if c.batch.observe != nil {
-		j.RecordFoundKeys()
-	}
 	return commandPlan{requests: []commands.KeyRequest{j.Request()}, job: j, reply: reply}
 }
 

@@ -54,7 +54,6 @@ func (l *listing) scan(r keyRange, visit visitFunc) error {
 	}
 	return l.conn.whileConnected(func(ctx context.Context) error {
 		each := func(record *kvpb.Record) bool {
-			l.conn.noticeKey(record.Key)
 			return visit(l.database.Name(record.Key), collection.Type(record.Type))
 		}
 		if r.oneState {

@@ -221,6 +221,10 @@ func (d *Dispatcher) launch(f *flight) {
 	if f.req.GetLargeTxn() != nil {
 		f.name = "txn"
 	}
+	// A Fetch outside a transaction is an ordinary read, such as that of a WATCH.
+	if f.req.GetFetch() != nil && f.step == nil {
+		f.name = "get"
+	}
 	f.began = time.Now()
 	f.beginTrace()
 	f.caller = guard.From(f.ctx)

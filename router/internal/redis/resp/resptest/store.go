@@ -140,7 +140,7 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	var d *kvpb.ErrorDetail
 	switch {
 	// These requests are not checked, because only the router itself can send them (StartInternal).
-	case r.GetFetchNodes() != nil, r.GetScanPage() != nil, r.GetLargeTxn().GetPiece() != nil:
+	case r.GetFetch() != nil, r.GetFetchNodes() != nil, r.GetScanPage() != nil, r.GetLargeTxn().GetPiece() != nil:
 	case r.GetLargeTxn() != nil: // The data is one shard, which gets the whole transaction as its part.
 		_, d = write.CheckRedisTxn(r.GetLargeTxn().Txn)
 		d = cmp.Or(d, write.CheckWidePart(r.GetLargeTxn().Txn))
