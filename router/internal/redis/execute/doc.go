@@ -9,8 +9,7 @@
 //     resp asks RunsPerCommand whether to run them one by one. Package resp also tries an EXEC with APPEND as a Txn
 //     first, and as a job if that is refused.
 //   - Package optimistic decides how a job commits, and has its own fallbacks. It may restrict a round to one
-//     partition hash, commit its jobs separately, or copy a collection instead of renaming it. While rounds are
-//     restricted to one hash, commands such as MSET send one request per key.
+//     partition hash, commit its jobs separately, or copy a collection instead of renaming it.
 //
 // Below all strategies, package dispatch retries a request and package transact picks the phases of a transaction,
 // for all protocols alike.
@@ -28,7 +27,7 @@
 //	large replies, and searches of long lists              longread.go
 //	commands that have met a string above 4 MiB            longstring.go
 //	how requests share the commits of scripts              chain.go
-//	how MSET, MGET and DEL become one Txn, or run per key  atomic.go
+//	how MSET, MGET and DEL become one Txn                  atomic.go
 //	how pipelined reads share one Txn                      atomic.go
 //	a pipeline's transaction over shards; who shares it    run.go; run_groups.go
 //	when merged commands must run alone                    merged.go

@@ -45,10 +45,7 @@ type execution struct {
 	exec        bool
 	publishes   bool
 	edits       edits
-	// needsVersions is true if the response should include the keys' versions, which WATCH needs. The command then
-	// does not start as a job unless it has to, because a job's response has no versions.
-	needsVersions bool
-	merged        bool
+	merged      bool
 
 	strategy strategy
 	// queuedAt is when the command first became a job, or zero if it never has.
@@ -85,7 +82,7 @@ func (x *execution) extendDeadline() {
 // start chooses the first strategy and runs it. If the argument is true, the command must not run as a job.
 func (x *execution) start(withoutJob bool) {
 	switch needsJob := write.ResultCannotBeKept(x.request); {
-	case x.edits.copiedBytes > maxCopiedBytes && !x.needsVersions:
+	case x.edits.copiedBytes > maxCopiedBytes:
 		x.strategy = editing
 	case needsJob && withoutJob:
 		x.finish(kvpb.ErrorResponse(write.ResultNotKept()))
@@ -94,7 +91,7 @@ func (x *execution) start(withoutJob bool) {
 		x.strategy = onlyQueued
 	case withoutJob:
 		x.strategy = persistent
-	case !x.needsVersions && x.writesQueuedKeys():
+	case x.writesQueuedKeys():
 		x.strategy = queued
 	default:
 		x.strategy = direct

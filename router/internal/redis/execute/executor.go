@@ -51,7 +51,7 @@ type Config struct {
 type Executor struct {
 	// Queued counts the requests that have run as jobs.
 	Queued atomic.Int64
-	// Oversized counts the commands that were too large to be atomic.
+	// Oversized counts the commands that were too large for one Txn.
 	Oversized atomic.Int64
 
 	config Config
@@ -86,8 +86,7 @@ type Client struct {
 type Command struct {
 	Request
 	// Atomic holds the single-key requests of a command such as MSET or MGET, which should take effect together. They
-	// are all reads, or all the same kind of write. They run separately only if they are too large or the cluster's
-	// feature level is too low (X15).
+	// are all reads, or all the same kind of write (X15).
 	Atomic []Request
 	// Function is a job whose writes depend on what it reads, such as a script (T8). Executor.Start sets the job's
 	// fields Context, Client, Namespace, Payer and Abandoned.
@@ -103,9 +102,6 @@ type Command struct {
 	Exec bool
 	// Publishes is true if that EXEC publishes a message after its commit, which a limit must prevent like a write.
 	Publishes bool
-	// NeedsVersions is true if the response should include the versions of the keys, which WATCH needs. A job's
-	// response has no versions, so the Executor then avoids running the request as a job.
-	NeedsVersions bool
 	// KeepsEachWrite is true if the request combines several writes to the same key, and so should not run as a job.
 	// A job would commit only the last write, but watch streams and keyspace events must show every write (X25).
 	//
@@ -146,7 +142,7 @@ func (e *Executor) Start(c *Client, cmd Command) {
 		x.anyKeys, x.mayReadMuch, x.edits = cmd.AnyKeys, cmd.MayReadMuch, edits
 		x.exec, x.publishes, x.merged = cmd.Exec, cmd.Publishes, cmd.Merged
 		if !cmd.AnyKeys {
-			x.ops, x.needsVersions = cmd.WritesOps, cmd.NeedsVersions
+			x.ops = cmd.WritesOps
 		}
 		x.start(cmd.KeepsEachWrite)
 	// Any other request, such as GET or SET, has no fallback strategy. Send it directly, which saves allocating the

@@ -20,9 +20,6 @@ const (
 	// maxLocatedBytes bounds the encoded matches of an LREM outside a job. Each takes two bytes or more, and may need
 	// two nodes, so further ones could make every replica work up to the limit of an op in vain.
 	maxLocatedBytes = collection.MaxNodes / 2
-	// maxInFlight limits the concurrent requests of a command, such as a non-atomic MSET, that sends one request for
-	// each key.
-	maxInFlight = 256
 	// A store copies a whole string for each edit, such as a SETBIT. If one request would copy more than
 	// maxCopiedBytes in total, it should run as a job instead. The threshold is high because a job is expensive too:
 	// it must read the string, and may conflict.

@@ -54,9 +54,6 @@ type batch struct {
 	meter    *meter
 	ticket   *ticket
 	seed     maphash.Seed
-	// observe, if set, is called with each response before its reply is written. WATCH sets it, to notice when a key
-	// that was missing appears.
-	observe func(req *batchRequest, response *kvpb.Response)
 
 	calls []call
 	refs  []ref
@@ -318,11 +315,7 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 		c := &b.calls[i]
 		responses := b.responses[:0]
 		for range c.refs {
-			response := b.await(w, b.refs[at])
-			if b.observe != nil {
-				b.observe(&b.refs[at].slot.batchRequest, response)
-			}
-			responses = append(responses, response)
+			responses = append(responses, b.await(w, b.refs[at]))
 			at++
 		}
 		if len(b.calls) > 1 && slices.Contains(responses, noMemory) {
@@ -377,7 +370,7 @@ func (b *batch) startSlot(s *slot) {
 	if s.job != nil {
 		b.startJob(s.job.Prepare(s.respond))
 	} else if s.group == nil || s == s.group.slots[0] {
-		b.executor.Start(b.client, s.command(b.observe != nil))
+		b.executor.Start(b.client, s.command())
 	}
 }
 

@@ -27,7 +27,7 @@ func (b *batch) nthWrite(s *slot, all *kvpb.Response, n int) *kvpb.Response {
 	w := write.Of(s.merged.Writes[n])
 	b.flush()
 	return b.holdInstead(s, b.executor.Do(b.client, execute.Command{
-		Request: execute.Request{Request: w.Request()}, WritesOps: w.Op == shardcmd.Collection, NeedsVersions: b.observe != nil,
+		Request: execute.Request{Request: w.Request()}, WritesOps: w.Op == shardcmd.Collection,
 	}))
 }
 

@@ -54,10 +54,10 @@ func (ch *chain) follows(p *commandPlan) bool {
 }
 
 // begin starts a chain. Jobs return no key versions, so no chain starts while the connection needs versions. CLIENT
-// TRACKING needs them, and so does a WATCH on a missing key.
+// TRACKING needs them.
 func (ch *chain) begin() {
 	c := ch.conn
-	ch.collecting = c.tracker == nil && c.batch.observe == nil && !c.batch.order.inDoubt && !c.server.runner.Confined()
+	ch.collecting = c.tracker == nil && !c.batch.order.inDoubt && !c.server.runner.Confined()
 	ch.user = c.caller.Name()
 }
 

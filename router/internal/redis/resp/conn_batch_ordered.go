@@ -88,7 +88,7 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	if refusal := o.refusalOf(&p); refusal != nil {
 		p, c = withoutRunning(p, c, refusal)
 	}
-	longer, shares := o.extend(&p, b.observe != nil)
+	longer, shares := o.extend(&p)
 	var fits bool
 	switch {
 	case len(p.requests) == 0:
@@ -184,10 +184,7 @@ func (o *totalOrder) fence(j *optimistic.Job) {
 
 // An ordered pipeline sends consecutive commands as one Txn. extend reports whether the command p fits into this Txn
 // too, and returns the resulting size. It does not change o.
-//
-// If needsVersions is true, the Txn must stay within one partition hash. A transaction over several hashes returns no
-// key versions.
-func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool) {
+func (o *totalOrder) extend(p *commandPlan) (r run, ok bool) {
 	if p.job != nil || len(p.requests) == 0 {
 		return r, false
 	}
@@ -207,7 +204,7 @@ func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool)
 			return r, false
 		}
 	}
-	needsVersions = needsVersions || (r.writes && o.ignoresOwnWrites())
+	needsVersions := r.writes && o.ignoresOwnWrites()
 	return r, !r.manyHashes || (!needsVersions && !o.confined())
 }
 
@@ -319,7 +316,7 @@ func joinSlots(slots []*slot, operations int) (txn *kvpb.TxnRequest, writes, ops
 func (b *batch) awaitTxn(txn *kvpb.TxnRequest, writes, ops bool) *kvpb.Response {
 	cmd := execute.Command{
 		Request: execute.Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}}, Merged: true,
-		SharedRead: !writes, AnyKeys: writes && b.order.run.manyHashes, WritesOps: writes && ops, NeedsVersions: b.observe != nil,
+		SharedRead: !writes, AnyKeys: writes && b.order.run.manyHashes, WritesOps: writes && ops,
 	}
 	cmd.KeepsEachWrite = (cmd.AnyKeys || cmd.WritesOps) && overwrites(txn)
 	return b.executor.Do(b.client, cmd)

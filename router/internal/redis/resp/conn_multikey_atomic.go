@@ -16,7 +16,7 @@ const (
 // executed together as one execute.Command.
 //
 // The batch holds one request per key, just as for a command that is not atomic. So the code for ordering,
-// permissions, memory, WATCH and tracking needs no special case.
+// permissions, memory and tracking needs no special case.
 type keyGroup struct {
 	slots []*slot // the consecutive elements of batch.slots that hold the command's requests
 }

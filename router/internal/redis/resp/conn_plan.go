@@ -71,7 +71,7 @@ func (p *commandPlan) request(i int) batchRequest { return batchRequest{p.reques
 
 // command converts the request in s to an execute.Command. If the request is part of an atomic command such as MSET,
 // the result includes all requests of that command.
-func (s *slot) command(needsVersions bool) execute.Command {
+func (s *slot) command() execute.Command {
 	if s.group != nil {
 		requests := make([]execute.Request, len(s.group.slots))
 		for i, member := range s.group.slots {
@@ -80,7 +80,7 @@ func (s *slot) command(needsVersions bool) execute.Command {
 		return execute.Command{Atomic: requests}
 	}
 	return execute.Command{
-		Request: s.request(), AnyKeys: s.AnyKeys, SharedRead: s.reads != nil, WritesOps: s.Ops && s.Write, NeedsVersions: needsVersions,
+		Request: s.request(), AnyKeys: s.AnyKeys, SharedRead: s.reads != nil, WritesOps: s.Ops && s.Write,
 		MayReadMuch: s.Ops && !s.Write && (s.MayExceed || s.WholeTag), Exec: s.Exec, Publishes: s.Publishes, Merged: s.merged != nil,
 	}
 }
