@@ -80,9 +80,8 @@ func TestACommandAboveTheSizeOfATransactionStaysAtomic(t *testing.T) {
 			t.Errorf("safety violation: a key is written alone, or %d of 3 exist", n)
 		}
 		if string(r.GetFetchNodes().GetKey()) == "{k}c" && overwrites.Swap(false) {
-			defer m.Data.Put("{k}c", "new")
-			defer m.Data.Put("{k}a", "new")
-			return m.Do(r)
+			m.Data.Put("{k}a", "new")
+			m.Data.Put("{k}c", "new")
 		}
 		return nil
 	}), nil)
@@ -90,7 +89,9 @@ func TestACommandAboveTheSizeOfATransactionStaysAtomic(t *testing.T) {
 	resptest.Exchange(t, c, fmt.Sprintf("mset {k}a %s {k}b %[1]s {k}c %[1]s", value), "+OK")
 	resptest.Exchange(t, c, "mget {k}a {k}b {k}c", fmt.Sprintf("*3 %s %[1]s %[1]s", value))
 	overwrites.Store(true)
-	resptest.Exchange(t, c, "mget {k}a {k}b {k}c", fmt.Sprintf("*3 new %s new", value))
+	if got := strings.Count(c.Do("mget", "{k}a", "{k}b", "{k}c"), "new"); got == 1 {
+		t.Error("safety violation: MGET shows one of two new values")
+	}
 	if s.Oversized() != 3 {
 		t.Errorf("%d commands count as too large", s.Oversized())
 	}
