@@ -14,7 +14,7 @@ const KeysPerRange = 10
 // Ranger is a [KV] that compares ranges in transactions, and reads them at one moment.
 type Ranger interface {
 	KV
-	// List returns the keys and versions of a prefix, from a plain scan that also reads the values.
+	// List returns the keys and versions of a prefix, from a loose scan that also reads the values.
 	List(ctx context.Context, prefix []byte) (Listing, error)
 	// PutIfUnchanged gives the listing's key at the index a new value, if the prefix is still as listed. It notes the
 	// key's new version in the listing.

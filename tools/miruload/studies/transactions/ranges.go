@@ -129,7 +129,7 @@ func (on *system) commitLoad(name string, callers int, kind commitKind) *runner.
 	return l
 }
 
-// snapshots measures the scan of a snapshot, beside a plain scan and beside etcd's pages at one revision.
+// snapshots measures the scan of a snapshot, beside a loose scan and beside etcd's pages at one revision.
 func (s *study) snapshots(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "Scans of a snapshot", Numbers: 1,
@@ -158,11 +158,11 @@ func (s *study) snapshots(ctx context.Context) (result.Table, error) {
 		if err := ours.fill(ctx, keys.prefix, s.ScanKeys); err != nil {
 			return table, err
 		}
-		plain := ours.scanLoad("plain scan of "+keys.where, keys.prefix, s.ScanKeys, scan)
+		loose := ours.scanLoad("loose scan of "+keys.where, keys.prefix, s.ScanKeys, scan)
 		snapshot := ours.scanLoad("snapshot of "+keys.where, keys.prefix, s.ScanKeys, ours.kv.ScanSnapshot)
-		rows = append(rows, comparedLoad{plain, nil, etcd}, comparedLoad{snapshot, plain, etcd})
+		rows = append(rows, comparedLoad{loose, nil, etcd}, comparedLoad{snapshot, loose, etcd})
 	}
-	return s.measureRows(ctx, table, "plain scan", append(rows, comparedLoad{load: etcd})...)
+	return s.measureRows(ctx, table, "loose scan", append(rows, comparedLoad{load: etcd})...)
 }
 
 func (on *system) scanLoad(name, prefix string, keys int, scan func(context.Context, []byte) (int, error)) *runner.Load {
