@@ -112,9 +112,9 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 	line := regexp.MustCompile(`^[a-z-]+ \S+ \(commit \S+, go1\.\d+\S*, linux/\w+\)`)
 	for name, formats := range map[string][]string{
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
-		"miruvor-pd": {"etcd records format 15", "feature level 15"},
+		"miruvor-pd": {"etcd records format 16", "feature level 16"},
 		"miruvor-kvnode": {
-			"RocksDB ", "log entries format 16", "log files format 1", "store records format 1",
+			"RocksDB ", "log entries format 17", "log files format 1", "store records format 1",
 			"applied state format 7", "ancestries format 1", "etcd namespaces format 1", "database format 2",
 		},
 	} {

@@ -27,5 +27,5 @@ func TestEndToEndARestoredClusterRefusesVersionsOfTheOriginal(t *testing.T) {
 	if r, err := kv.Put(t.Context(), []byte("k"), []byte("stale"), client.IfVersion(monday)); err != nil || r.Applied {
 		t.Errorf("a write on the condition of an old version: %+v, %v", r, err)
 	}
-	expectText(t, restored.ctl("cluster", "level", "raise"), "feature level 15 (newest: 15)", "only by restoring a backup")
+	expectText(t, restored.ctl("cluster", "level", "raise"), "feature level 16 (newest: 16)", "only by restoring a backup")
 }
