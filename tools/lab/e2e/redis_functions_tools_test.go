@@ -102,7 +102,7 @@ func (s libraryScene) redis() (_ *redis.Client, addr string) {
 }
 
 func (s libraryScene) backUp() {
-	s.do("backup create @backup --exclude-namespace NS", "backup restore @backup --namespace NS --to-namespace of-backup")
+	s.do("backup create @backup --exclude-namespace NS", "backup restore @backup --namespace NS --to-namespace of-backup --allow-incomplete")
 	s.holds("of-backup", "version-first")
 }
 
