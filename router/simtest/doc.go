@@ -9,6 +9,9 @@
 //	go test ./router/simtest -seeds 2000           # more seeds, from RAPID_SEED on
 //	go test ./router/simtest -from 17 -seeds 1 -v  # one seed, with its history
 //
+// A second test gives the routers their default settings, and judges them as a user of Redis would. Each history of
+// pipelines, listings, flushes, WATCH and oversized commands must be one that a single Redis could have given.
+//
 // A seed fixes the calls and the kinds of faults. Go's scheduler and the routers' own random numbers
 // still vary, so a failure may need -count to show again.
 //
@@ -18,5 +21,9 @@
 //	leaders, splits, dying routers  world_test.go
 //	the commands                    calls_test.go, calls_namespace_test.go
 //	gets that share a fetch         sharedfetch_test.go
+//	snapshots beside writes         snapshots_test.go
 //	what must hold                  check_test.go
+//	the seeds of the second test    user_test.go
+//	its commands                    user_calls_test.go
+//	its model of a single Redis     user_model_test.go
 package simtest

@@ -126,7 +126,7 @@ func (w *world) answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	if request.Writes(r) && w.odds(w.faults.loss) {
 		return failure(kvpb.Reason_REASON_LEADERSHIP_LOST)
 	}
-	response := proto.CloneOf(w.cluster.Answer(store, r))
+	response := proto.CloneOf(w.snapshots.answer(w.cluster, store, r))
 	if len(r.GetLargeTxn().GetRanges()) > 0 && response.GetError() == nil {
 		w.count(fmt.Sprint("ranges held: ", response.GetLargeTxn().Txn.Succeeded))
 	}

@@ -16,10 +16,12 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/api/kv"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -63,16 +65,20 @@ func startRouter(w *world) *router {
 	relaypb.RegisterRelayServer(r.peers, relay{r.mesh, w})
 	users := guard.Open()
 	users.Enforce(&pdpb.AccessPolicy{}) // it reserves no prefixes, so one call can use keys in and outside a namespace
-	scanner := scan.New(scan.Config{
-		Calls:    &calls.Runner{Dispatcher: r.dispatcher, Routes: cache, DefaultTimeout: w.timeout},
-		Gathered: calls.NewGatherLimiter(1<<30, nil), WindowBytes: 1 << 20,
-	})
-	var err error
-	r.redis, err = resp.New(resp.Config{
-		Store: store{dispatcher: r.dispatcher, scanner: scanner, timeout: w.timeout}, Mesh: r.mesh, RunTime: w.timeout / 2, RetryTime: w.timeout / 2,
+	runner, gathered := &calls.Runner{Dispatcher: r.dispatcher, Routes: cache, DefaultTimeout: w.timeout}, calls.NewGatherLimiter(1<<30, nil)
+	scanner := scan.New(scan.Config{Calls: runner, Gathered: gathered, WindowBytes: 1 << 20, MaxScans: 1 << 10})
+	service := kv.New(kv.Config{Calls: runner, Scanner: scanner, Guard: users, Gathered: gathered, Log: log, Metrics: prometheus.NewRegistry()})
+	config := resp.Config{
+		Store: store{dispatcher: r.dispatcher, scanner: scanner, kv: service, timeout: w.timeout},
+		Mesh:  r.mesh, RunTime: w.timeout / 2, RetryTime: w.timeout / 2,
 		Pipelines: w.pipelines(), Guard: users, Claims: claims, WideAfterKeys: w.wideAfterKeys(),
 		ShardOf: func(key []byte) ident.ShardID { return cache.Table().Find(key).Shard },
-	})
+	}
+	if w.user != nil {
+		w.user.configure(&config)
+	}
+	var err error
+	r.redis, err = resp.New(config)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -174,6 +180,7 @@ type store struct {
 	resp.Store
 	dispatcher *dispatch.Dispatcher
 	scanner    *scan.Scanner
+	kv         *kv.Service
 	timeout    time.Duration
 }
 
@@ -195,7 +202,7 @@ func (s store) StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Ti
 
 func (s store) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
 	if page := r.GetScanPage(); page != nil && partition.OfKeys(page.Start, page.End) == partition.Whole {
-		go func() { respond(s.scanner.Page(internalCtx, page, s.until(o))) }()
+		go func() { respond(s.scanner.Page(transact.WithFreeze(internalCtx, o.FreezeID), page, s.until(o))) }()
 		return
 	}
 	s.dispatcher.StartInternal(internalCtx, r, o, s.until(o), respond)
@@ -207,6 +214,18 @@ func (s store) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options
 
 func (s store) StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
 	s.StartTxn(internalCtx, r, o, respond)
+}
+
+func (s store) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
+	return s.scanner.Each(ctx, r, yield)
+}
+
+func (s store) ListKeys(ctx context.Context, ranges []keyspace.Range, limit int, yield func(*kvpb.Record) bool) error {
+	return s.kv.EachOfOneState(ctx, ranges, &kvpb.ScanRequest{KeysOnly: true, Limit: uint64(limit)}, yield)
+}
+
+func (s store) Flush(ctx context.Context, ranges []keyspace.Range) *kvpb.ErrorDetail {
+	return s.dispatcher.Flush(ctx, ranges, time.Now().Add(s.timeout))
 }
 
 func (s store) until(o transact.Options) time.Time { return cmp.Or(o.Until, time.Now().Add(s.timeout)) }

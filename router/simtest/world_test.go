@@ -27,10 +27,13 @@ const (
 
 // world is one seed: a cluster, two routers and their clients.
 type world struct {
-	t       *testing.T
-	seed    uint64
-	faults  faults
-	cluster *routertest.Cluster
+	t         *testing.T
+	seed      uint64
+	faults    faults
+	cluster   *routertest.Cluster
+	snapshots snapshots
+	// user is nil unless the routers have the default settings, and are judged as one Redis.
+	user *userScene
 	// timeout is the routers' time for a command.
 	timeout time.Duration
 	// leases is nil unless the calls are about expiring keys.
@@ -53,10 +56,12 @@ type world struct {
 	earlierReads map[string]*kvpb.Response
 }
 
-func newWorld(t *testing.T, seed uint64, f faults) *world {
+func newWorld(t *testing.T, seed uint64, f faults) *world { return newWorldOf(t, seed, f, nil) }
+
+func newWorldOf(t *testing.T, seed uint64, f faults, user *userScene) *world {
 	w := &world{
-		t: t, seed: seed, faults: f, cluster: routertest.NewOffline(stores, firstShards),
-		random: rand.New(rand.NewPCG(seed, 0)), counts: counts{},
+		t: t, seed: seed, faults: f, user: user, cluster: routertest.NewOffline(stores, firstShards),
+		random: rand.New(rand.NewPCG(seed, 0)), counts: counts{}, snapshots: snapshots{marked: map[[2]uint64]uint64{}},
 		brokenUntil: map[ident.ShardID]time.Time{}, earlierReads: map[string]*kvpb.Response{},
 	}
 	w.timeout = w.between(time.Second, 7*time.Second) // on both sides of the limit of an attempt (X1)
@@ -97,12 +102,20 @@ func (w *world) patience(calls int) time.Duration {
 // run lets the clients make their calls during the faults, and returns what they and the stores saw.
 func (w *world) run() *history {
 	calls := make([][]*call, clients)
+	w.injectFaultsDuring(clients, func(i int) { calls[i] = newClient(w, i).run() })
+	h := &history{calls: slices.Concat(calls...), writers: w.writers(), leases: w.leases, expiryOf: map[string]*call{}}
+	w.stop()
+	return h
+}
+
+// injectFaultsDuring runs some clients, and returns once they have ended and the cluster is quiet.
+func (w *world) injectFaultsDuring(count int, client func(number int)) {
 	var running atomic.Int64
-	running.Store(clients)
-	for i := range calls {
+	running.Store(int64(count))
+	for i := range count {
 		go func() {
 			defer running.Add(-1)
-			calls[i] = newClient(w, i).run()
+			client(i)
 		}()
 	}
 	for n := 0; running.Load() > 0; n++ {
@@ -114,13 +127,14 @@ func (w *world) run() *history {
 	}
 	w.calm.Store(true)
 	w.awaitQuiet()
-	h := &history{calls: slices.Concat(calls...), writers: w.writers(), leases: w.leases, expiryOf: map[string]*call{}}
+}
+
+func (w *world) stop() {
 	for i := range w.routers {
 		w.router(i).kill()
 	}
 	w.stopping.Wait()
 	time.Sleep(time.Minute) // the last timers fire
-	return h
 }
 
 func (w *world) injectFault() {
