@@ -99,15 +99,15 @@ type KVClient interface {
 	ScanSnapshot(ctx context.Context, in *ScanSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
 	// Ends a snapshot. It succeeds also if the snapshot has ended already.
 	ReleaseSnapshot(ctx context.Context, in *ReleaseSnapshotRequest, opts ...grpc.CallOption) (*ReleaseSnapshotResponse, error)
-	// Fixes the state of all keys at one moment, for ScanCut. It pauses writes briefly, and so needs
-	// admin on all keys. The cut lasts until ReleaseCut, or for 2 minutes without a scan.
+	// Fixes the state of all keys at one moment, for ScanCut. It pauses writes briefly. Needs read on all keys,
+	// or admin if the request sets a field. The cut lasts until ReleaseCut, or for 2 minutes without a scan.
 	CreateCut(ctx context.Context, in *CreateCutRequest, opts ...grpc.CallOption) (*CreateCutResponse, error)
 	// Scan, of the keys as they were at a cut. Any router serves it.
 	ScanCut(ctx context.Context, in *ScanCutRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
 	// Returns a page of the records of a cut that differ from an earlier cut with hold_history. Needs
 	// read on all keys. Fails with HISTORY_GONE if the changes between the two are not known.
 	CutChanges(ctx context.Context, in *CutChangesRequest, opts ...grpc.CallOption) (*CutChangesResponse, error)
-	// Lets the stores discard what only the cut needs. Needs admin on all keys.
+	// Lets the stores discard what only the cut needs. Needs read on all keys.
 	ReleaseCut(ctx context.Context, in *ReleaseCutRequest, opts ...grpc.CallOption) (*ReleaseCutResponse, error)
 	// Returns one piece of a collection. Needs feature level 7.
 	Dump(ctx context.Context, in *DumpRequest, opts ...grpc.CallOption) (*DumpResponse, error)
@@ -115,7 +115,7 @@ type KVClient interface {
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error)
 	// Load for many keys, with one answer each, in the order of the request. It is not atomic.
 	BatchLoad(ctx context.Context, in *BatchLoadRequest, opts ...grpc.CallOption) (*BatchLoadResponse, error)
-	// Sets or reads the mode of all shards, for miructl. Needs the role admin and feature level 8.
+	// Sets or reads the mode of all shards, for miructl. Needs feature level 8, and the role admin to set it or read on all keys to read it.
 	SetMode(ctx context.Context, in *SetModeRequest, opts ...grpc.CallOption) (*SetModeResponse, error)
 	// Writes to a standby, for miructl. Needs the role admin, and is charged to no quota.
 	StandbyWrite(ctx context.Context, in *StandbyWriteRequest, opts ...grpc.CallOption) (*StandbyWriteResponse, error)
@@ -542,15 +542,15 @@ type KVServer interface {
 	ScanSnapshot(*ScanSnapshotRequest, grpc.ServerStreamingServer[ScanResponse]) error
 	// Ends a snapshot. It succeeds also if the snapshot has ended already.
 	ReleaseSnapshot(context.Context, *ReleaseSnapshotRequest) (*ReleaseSnapshotResponse, error)
-	// Fixes the state of all keys at one moment, for ScanCut. It pauses writes briefly, and so needs
-	// admin on all keys. The cut lasts until ReleaseCut, or for 2 minutes without a scan.
+	// Fixes the state of all keys at one moment, for ScanCut. It pauses writes briefly. Needs read on all keys,
+	// or admin if the request sets a field. The cut lasts until ReleaseCut, or for 2 minutes without a scan.
 	CreateCut(context.Context, *CreateCutRequest) (*CreateCutResponse, error)
 	// Scan, of the keys as they were at a cut. Any router serves it.
 	ScanCut(*ScanCutRequest, grpc.ServerStreamingServer[ScanResponse]) error
 	// Returns a page of the records of a cut that differ from an earlier cut with hold_history. Needs
 	// read on all keys. Fails with HISTORY_GONE if the changes between the two are not known.
 	CutChanges(context.Context, *CutChangesRequest) (*CutChangesResponse, error)
-	// Lets the stores discard what only the cut needs. Needs admin on all keys.
+	// Lets the stores discard what only the cut needs. Needs read on all keys.
 	ReleaseCut(context.Context, *ReleaseCutRequest) (*ReleaseCutResponse, error)
 	// Returns one piece of a collection. Needs feature level 7.
 	Dump(context.Context, *DumpRequest) (*DumpResponse, error)
@@ -558,7 +558,7 @@ type KVServer interface {
 	Load(context.Context, *LoadRequest) (*LoadResponse, error)
 	// Load for many keys, with one answer each, in the order of the request. It is not atomic.
 	BatchLoad(context.Context, *BatchLoadRequest) (*BatchLoadResponse, error)
-	// Sets or reads the mode of all shards, for miructl. Needs the role admin and feature level 8.
+	// Sets or reads the mode of all shards, for miructl. Needs feature level 8, and the role admin to set it or read on all keys to read it.
 	SetMode(context.Context, *SetModeRequest) (*SetModeResponse, error)
 	// Writes to a standby, for miructl. Needs the role admin, and is charged to no quota.
 	StandbyWrite(context.Context, *StandbyWriteRequest) (*StandbyWriteResponse, error)

@@ -859,19 +859,22 @@ class Compare(google.protobuf.message.Message):
     KEY_FIELD_NUMBER: builtins.int
     CONDITION_FIELD_NUMBER: builtins.int
     RANGE_FIELD_NUMBER: builtins.int
+    ABSENCE_FIELD_NUMBER: builtins.int
     key: builtins.bytes
     @property
     def condition(self) -> global___Condition: ...
     @property
     def range(self) -> global___RangeCondition: ...
+    absence: builtins.int
     def __init__(self,
         *,
         key: builtins.bytes = ...,
         condition: typing.Optional[global___Condition] = ...,
         range: typing.Optional[global___RangeCondition] = ...,
+        absence: builtins.int = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["condition",b"condition","range",b"range"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["condition",b"condition","key",b"key","range",b"range"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["absence",b"absence","condition",b"condition","key",b"key","range",b"range"]) -> None: ...
 global___Compare = Compare
 
 class RangeCondition(google.protobuf.message.Message):
