@@ -32,7 +32,7 @@ import (
 //	other workers pageShared
 //	readers       expiryAwaited, leaseExpired
 //	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, unsyncedGate, writeLocked,
-//	              precedenceBegan, precedenceEnded, writeTimed
+//	              precedenceBegan, precedenceEnded, writeTimed, finishUnfinished
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
 //	any loop      callback
 //	reply budget  writeReserved

@@ -160,7 +160,8 @@ func TestAScanListsCollectionsWithTheirType(t *testing.T) {
 			"e=v d=<hash> c=v b=v a=v ": {Reverse: true, WithTypes: true},
 			"a=v b=v c=v ":              {Limit: 3},
 			"a=v b=v c=v d=<hash> e=v ": {WithTypes: true},
-			"a=v b=v c=v wrong type":    {},
+			"a=v b=v c=v wrong type":    {Loose: true},
+			"wrong type":                {}, // the records before it are not known to be of one state
 			"a= b= c= d=<hash> e= ":     {KeysOnly: true},
 		} {
 			got := ""
@@ -180,9 +181,9 @@ func TestAScanListsCollectionsWithTheirType(t *testing.T) {
 				t.Errorf("%+v: got %q, want %q", r, got, want)
 			}
 		}
-		_, body := h.HTTP(t, "GET", "/v1/scan?with_types=false", "")
+		_, body := h.HTTP(t, "GET", "/v1/scan?with_types=false&loose", "")
 		if strings.Count(body, `"key"`) != 3 || !strings.Contains(body, `"wrong_type":true`) {
-			t.Errorf("without types, the scan must end exactly at the collection: %s", body)
+			t.Errorf("without types, a loose scan must end exactly at the collection: %s", body)
 		}
 	})
 }
