@@ -78,6 +78,9 @@ func TestEachShardIsCountedOnceWhereverItLeads(t *testing.T) {
 			if got := c.Do("dbsize"); got != ":300\r\n" {
 				t.Errorf("%s: %q", when, got)
 			}
+			if got := c.Do("info", "keyspace"); !strings.Contains(got, "db0:keys=300,") {
+				t.Errorf("%s: %q", when, got)
+			}
 		}
 		if n := h.readsDuring(func() { want("at first") }); n != 3 {
 			t.Errorf("%d requests", n)

@@ -278,6 +278,7 @@ func KeysOfRequest(r *kvpb.Request) (keys [][]byte) {
 	for _, w := range r.GetBatchWrite().GetWrites() {
 		keys = append(keys, write.Of(w).Key)
 	}
+	keys = append(keys, r.GetFetch().GetKeys()...)
 	if keys == nil {
 		keys = append(keys, request.Key(r))
 	}
