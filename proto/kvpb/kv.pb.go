@@ -3942,7 +3942,9 @@ type TxnPiece struct {
 	MemoryBytes uint64 `protobuf:"varint,6,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	// In the last piece: the absolute expiries that the transaction sets, and zero if it sets any other.
 	// The leader checks them against its clock.
-	ExpiriesMs    []uint64 `protobuf:"varint,7,rep,packed,name=expiries_ms,json=expiriesMs,proto3" json:"expiries_ms,omitempty"`
+	ExpiriesMs []uint64 `protobuf:"varint,7,rep,packed,name=expiries_ms,json=expiriesMs,proto3" json:"expiries_ms,omitempty"`
+	// In the last piece: the comparisons that name an absence, which the leader cannot find in the data.
+	Absences      []*Compare `protobuf:"bytes,8,rep,name=absences,proto3" json:"absences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4022,6 +4024,13 @@ func (x *TxnPiece) GetMemoryBytes() uint64 {
 func (x *TxnPiece) GetExpiriesMs() []uint64 {
 	if x != nil {
 		return x.ExpiriesMs
+	}
+	return nil
+}
+
+func (x *TxnPiece) GetAbsences() []*Compare {
+	if x != nil {
+		return x.Absences
 	}
 	return nil
 }
@@ -13712,7 +13721,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x03txn\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnRequestR\x03txn\x12\x14\n" +
 	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x123\n" +
 	"\x06ranges\x18\x03 \x03(\v2\x1b.miruvor.kv.v1.RangeCompareR\x06ranges\x12-\n" +
-	"\x05piece\x18\x04 \x01(\v2\x17.miruvor.kv.v1.TxnPieceR\x05piece\"\xb0\x01\n" +
+	"\x05piece\x18\x04 \x01(\v2\x17.miruvor.kv.v1.TxnPieceR\x05piece\"\xe4\x01\n" +
 	"\bTxnPiece\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x06R\x02id\x12\x16\n" +
@@ -13721,7 +13730,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04data\x18\x05 \x01(\fR\x04data\x12!\n" +
 	"\fmemory_bytes\x18\x06 \x01(\x04R\vmemoryBytes\x12\x1f\n" +
 	"\vexpiries_ms\x18\a \x03(\x04R\n" +
-	"expiriesMs\"s\n" +
+	"expiriesMs\x122\n" +
+	"\babsences\x18\b \x03(\v2\x16.miruvor.kv.v1.CompareR\babsences\"s\n" +
 	"\fRangeCompare\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\fR\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\fR\x04last\x12\x18\n" +
@@ -14846,263 +14856,264 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	43,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
 	48,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
 	47,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
-	45,  // 63: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	43,  // 64: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	13,  // 65: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	52,  // 66: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	52,  // 67: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	163, // 68: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
-	50,  // 69: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	51,  // 70: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	53,  // 71: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	53,  // 72: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	50,  // 73: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	51,  // 74: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	56,  // 75: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	56,  // 76: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	50,  // 77: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	151, // 78: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	60,  // 79: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	65,  // 80: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	53,  // 81: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	50,  // 82: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	50,  // 83: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	50,  // 84: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	15,  // 85: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	93,  // 86: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
-	69,  // 87: miruvor.kv.v1.CountersResponse.removals:type_name -> miruvor.kv.v1.Removals
-	73,  // 88: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	50,  // 89: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	0,   // 90: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	75,  // 91: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	12,  // 92: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	74,  // 93: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	74,  // 94: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	11,  // 95: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	10,  // 96: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	78,  // 97: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	82,  // 98: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	79,  // 99: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	159, // 100: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	15,  // 101: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	85,  // 102: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	12,  // 103: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	13,  // 104: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	151, // 105: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	12,  // 106: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	93,  // 107: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	13,  // 108: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	121, // 109: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	105, // 110: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	95,  // 111: miruvor.kv.v1.ScanPageResponse.stamps:type_name -> miruvor.kv.v1.PageStamp
-	70,  // 112: miruvor.kv.v1.ScanPageResponse.counters:type_name -> miruvor.kv.v1.CountersResponse
-	104, // 113: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	101, // 114: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	98,  // 115: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	103, // 116: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	99,  // 117: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	159, // 118: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 119: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 120: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 121: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	105, // 122: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	163, // 123: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	108, // 124: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
-	107, // 125: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
-	105, // 126: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	88,  // 127: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	118, // 128: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	129, // 129: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	163, // 130: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	105, // 131: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	118, // 132: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	13,  // 133: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	121, // 134: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	105, // 135: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	88,  // 136: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	4,   // 137: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	126, // 138: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	125, // 139: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	125, // 140: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	126, // 141: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	5,   // 142: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
-	129, // 143: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	164, // 144: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
-	129, // 145: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	37,  // 146: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	78,  // 147: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	80,  // 148: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	135, // 149: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	11,  // 150: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	38,  // 151: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	79,  // 152: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	81,  // 153: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	136, // 154: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	140, // 155: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	139, // 156: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	163, // 157: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	6,   // 158: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	139, // 159: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	105, // 160: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	129, // 161: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	92,  // 162: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	118, // 163: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	14,  // 164: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	148, // 165: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	7,   // 166: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
-	149, // 167: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	165, // 168: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	152, // 169: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	14,  // 170: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	16,  // 171: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	18,  // 172: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	20,  // 173: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	92,  // 174: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	22,  // 175: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	24,  // 176: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	26,  // 177: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	28,  // 178: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	37,  // 179: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	96,  // 180: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	33,  // 181: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	43,  // 182: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	106, // 183: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	46,  // 184: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	54,  // 185: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	57,  // 186: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	61,  // 187: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	58,  // 188: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	63,  // 189: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	66,  // 190: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	71,  // 191: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	83,  // 192: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	86,  // 193: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	68,  // 194: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	141, // 195: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	143, // 196: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	144, // 197: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	127, // 198: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	130, // 199: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	145, // 200: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	146, // 201: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
-	151, // 202: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	159, // 203: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	15,  // 204: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	17,  // 205: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	19,  // 206: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	21,  // 207: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	94,  // 208: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	23,  // 209: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	25,  // 210: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	27,  // 211: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	29,  // 212: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	38,  // 213: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	97,  // 214: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	34,  // 215: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	45,  // 216: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	109, // 217: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	49,  // 218: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	55,  // 219: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	59,  // 220: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	62,  // 221: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	59,  // 222: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	64,  // 223: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	67,  // 224: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	72,  // 225: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	84,  // 226: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	87,  // 227: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	70,  // 228: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	142, // 229: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	94,  // 230: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	15,  // 231: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	125, // 232: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	131, // 233: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	150, // 234: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	147, // 235: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
-	155, // 236: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
-	153, // 237: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	154, // 238: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	8,   // 239: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	9,   // 240: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	158, // 241: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	165, // 242: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	162, // 243: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	65,  // 244: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	129, // 245: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	161, // 246: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	159, // 247: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	163, // 248: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	165, // 249: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	166, // 250: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	14,  // 251: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	16,  // 252: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	18,  // 253: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	20,  // 254: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	22,  // 255: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	24,  // 256: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	26,  // 257: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	28,  // 258: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	30,  // 259: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	37,  // 260: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	43,  // 261: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	88,  // 262: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	90,  // 263: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	98,  // 264: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	100, // 265: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	110, // 266: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	112, // 267: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	113, // 268: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	114, // 269: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	116, // 270: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	122, // 271: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	119, // 272: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	123, // 273: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	76,  // 274: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	78,  // 275: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	80,  // 276: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	127, // 277: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	134, // 278: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	130, // 279: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	132, // 280: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
-	156, // 281: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	156, // 282: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	15,  // 283: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	17,  // 284: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	19,  // 285: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	21,  // 286: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	23,  // 287: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	25,  // 288: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	27,  // 289: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	29,  // 290: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	31,  // 291: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	38,  // 292: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	45,  // 293: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	89,  // 294: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	91,  // 295: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	99,  // 296: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	102, // 297: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	111, // 298: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	31,  // 299: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	89,  // 300: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	115, // 301: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	117, // 302: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	89,  // 303: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	120, // 304: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	124, // 305: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	77,  // 306: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	79,  // 307: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	81,  // 308: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	128, // 309: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	137, // 310: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	131, // 311: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	133, // 312: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
-	157, // 313: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	157, // 314: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	283, // [283:315] is the sub-list for method output_type
-	251, // [251:283] is the sub-list for method input_type
-	251, // [251:251] is the sub-list for extension type_name
-	251, // [251:251] is the sub-list for extension extendee
-	0,   // [0:251] is the sub-list for field type_name
+	39,  // 63: miruvor.kv.v1.TxnPiece.absences:type_name -> miruvor.kv.v1.Compare
+	45,  // 64: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	43,  // 65: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	13,  // 66: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	52,  // 67: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	52,  // 68: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	163, // 69: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
+	50,  // 70: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	51,  // 71: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	53,  // 72: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	53,  // 73: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	50,  // 74: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	51,  // 75: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	56,  // 76: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	56,  // 77: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	50,  // 78: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	151, // 79: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	60,  // 80: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	65,  // 81: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	53,  // 82: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	50,  // 83: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	50,  // 84: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	50,  // 85: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	15,  // 86: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	93,  // 87: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
+	69,  // 88: miruvor.kv.v1.CountersResponse.removals:type_name -> miruvor.kv.v1.Removals
+	73,  // 89: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	50,  // 90: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	0,   // 91: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
+	75,  // 92: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	12,  // 93: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	74,  // 94: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	74,  // 95: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	11,  // 96: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	10,  // 97: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	78,  // 98: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	82,  // 99: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	79,  // 100: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	159, // 101: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	15,  // 102: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	85,  // 103: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	12,  // 104: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	13,  // 105: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	151, // 106: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	12,  // 107: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	93,  // 108: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	13,  // 109: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	121, // 110: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	105, // 111: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	95,  // 112: miruvor.kv.v1.ScanPageResponse.stamps:type_name -> miruvor.kv.v1.PageStamp
+	70,  // 113: miruvor.kv.v1.ScanPageResponse.counters:type_name -> miruvor.kv.v1.CountersResponse
+	104, // 114: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	101, // 115: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	98,  // 116: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	103, // 117: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	99,  // 118: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	159, // 119: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 120: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 121: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 122: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	105, // 123: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	163, // 124: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	108, // 125: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
+	107, // 126: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
+	105, // 127: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	88,  // 128: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	118, // 129: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	129, // 130: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	163, // 131: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	105, // 132: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	118, // 133: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	13,  // 134: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	121, // 135: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	105, // 136: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	88,  // 137: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	4,   // 138: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	126, // 139: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	125, // 140: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	125, // 141: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	126, // 142: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	5,   // 143: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
+	129, // 144: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	164, // 145: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	129, // 146: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	37,  // 147: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	78,  // 148: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	80,  // 149: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	135, // 150: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	11,  // 151: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	38,  // 152: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	79,  // 153: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	81,  // 154: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	136, // 155: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	140, // 156: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	139, // 157: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	163, // 158: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	6,   // 159: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	139, // 160: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	105, // 161: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	129, // 162: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	92,  // 163: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	118, // 164: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	14,  // 165: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	148, // 166: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	7,   // 167: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
+	149, // 168: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	165, // 169: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	152, // 170: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	14,  // 171: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	16,  // 172: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	18,  // 173: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	20,  // 174: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	92,  // 175: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	22,  // 176: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	24,  // 177: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	26,  // 178: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	28,  // 179: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	37,  // 180: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	96,  // 181: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	33,  // 182: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	43,  // 183: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	106, // 184: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	46,  // 185: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	54,  // 186: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	57,  // 187: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	61,  // 188: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	58,  // 189: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	63,  // 190: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	66,  // 191: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	71,  // 192: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	83,  // 193: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	86,  // 194: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	68,  // 195: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	141, // 196: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	143, // 197: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	144, // 198: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	127, // 199: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	130, // 200: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	145, // 201: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	146, // 202: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
+	151, // 203: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	159, // 204: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	15,  // 205: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	17,  // 206: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	19,  // 207: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	21,  // 208: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	94,  // 209: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	23,  // 210: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	25,  // 211: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	27,  // 212: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	29,  // 213: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	38,  // 214: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	97,  // 215: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	34,  // 216: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	45,  // 217: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	109, // 218: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	49,  // 219: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	55,  // 220: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	59,  // 221: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	62,  // 222: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	59,  // 223: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	64,  // 224: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	67,  // 225: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	72,  // 226: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	84,  // 227: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	87,  // 228: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	70,  // 229: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	142, // 230: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	94,  // 231: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	15,  // 232: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	125, // 233: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	131, // 234: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	150, // 235: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	147, // 236: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
+	155, // 237: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	153, // 238: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	154, // 239: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	8,   // 240: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	9,   // 241: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	158, // 242: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	165, // 243: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	162, // 244: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	65,  // 245: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	129, // 246: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	161, // 247: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	159, // 248: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	163, // 249: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	165, // 250: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	166, // 251: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	14,  // 252: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	16,  // 253: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	18,  // 254: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	20,  // 255: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	22,  // 256: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	24,  // 257: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	26,  // 258: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	28,  // 259: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	30,  // 260: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	37,  // 261: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	43,  // 262: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	88,  // 263: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	90,  // 264: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	98,  // 265: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	100, // 266: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	110, // 267: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	112, // 268: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	113, // 269: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	114, // 270: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	116, // 271: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	122, // 272: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	119, // 273: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	123, // 274: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	76,  // 275: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	78,  // 276: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	80,  // 277: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	127, // 278: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	134, // 279: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	130, // 280: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	132, // 281: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
+	156, // 282: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	156, // 283: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	15,  // 284: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	17,  // 285: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	19,  // 286: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	21,  // 287: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	23,  // 288: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	25,  // 289: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	27,  // 290: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	29,  // 291: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	31,  // 292: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	38,  // 293: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	45,  // 294: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	89,  // 295: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	91,  // 296: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	99,  // 297: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	102, // 298: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	111, // 299: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	31,  // 300: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	89,  // 301: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	115, // 302: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	117, // 303: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	89,  // 304: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	120, // 305: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	124, // 306: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	77,  // 307: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	79,  // 308: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	81,  // 309: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	128, // 310: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	137, // 311: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	131, // 312: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	133, // 313: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
+	157, // 314: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	157, // 315: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	284, // [284:316] is the sub-list for method output_type
+	252, // [252:284] is the sub-list for method input_type
+	252, // [252:252] is the sub-list for extension type_name
+	252, // [252:252] is the sub-list for extension extendee
+	0,   // [0:252] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }

@@ -14,11 +14,23 @@ const MaxAbsences = 4096
 // Absences yields the comparisons of a transaction that have a [Condition.Absence].
 func (c *Command) Absences() iter.Seq[*Command] {
 	return func(yield func(*Command) bool) {
-		for i := 0; i < len(c.Writes) && c.Writes[i].Kind.IsComparison(); i++ {
-			if c.Writes[i].Condition.Absence != 0 && !yield(&c.Writes[i]) {
+		parts := c.Writes
+		if c.Watched != nil {
+			parts = *c.Watched
+		}
+		for i := 0; i < len(parts) && parts[i].Kind.IsComparison(); i++ {
+			if parts[i].Condition.Absence != 0 && !yield(&parts[i]) {
 				return
 			}
 		}
+	}
+}
+
+// Falsify makes a transaction fail at one of its [Command.Absences].
+func (c *Command) Falsify(compare *Command) {
+	compare.Condition = Condition{Guard: IfVersion} // no key has version zero
+	if c.Kind == TxnPiece {
+		c.Number = maxPieces - 1 // a piece that continues no upload fails like a comparison
 	}
 }
 
@@ -29,7 +41,7 @@ func (c *Command) MayCreate(key []byte, isLocked bool) bool {
 	case TxnFinish:
 		return isLocked
 	case TxnPiece:
-		return partition.Of(c.Key) == partition.Of(key)
+		return c.Piece().Last && partition.Of(c.Key) == partition.Of(key)
 	case Delete, Expire:
 		return false
 	default:

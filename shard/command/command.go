@@ -133,6 +133,9 @@ type Command struct {
 	Writes   []Command
 	// Step holds the operands of a step of a transaction over shards. It is nil for all other kinds of commands.
 	Step *Step
+	// Watched holds the comparisons with a [Condition.Absence] of the transaction that a last TxnPiece completes. Only
+	// the leader needs them, so the field is not encoded in log entries.
+	Watched *[]Command
 }
 
 // Reads reports whether the command needs the key's previous record, for its outcome or to update the index of

@@ -69,7 +69,7 @@ func (a *Absences) Settle(c *command.Command, mayEnd func(key []byte) bool) {
 	for compare := range c.Absences() {
 		// In this order, a write that is applied meanwhile is seen by one of the two checks.
 		if mayEnd(compare.Key) || !a.lasts(compare.Key, compare.Condition.Absence) {
-			compare.Condition = command.Condition{Guard: command.IfVersion} // no key has version zero
+			c.Falsify(compare)
 			return
 		}
 	}

@@ -39,7 +39,8 @@ func Pieces(r *kvpb.LargeTxnRequest, id, memoryBytes uint64) iter.Seq[*kvpb.Requ
 			}
 		}
 		slices.Sort(expiries)
-		send(&kvpb.TxnPiece{Data: data, Last: true, ExpiriesMs: slices.Compact(expiries)})
+		absences := slices.DeleteFunc(slices.Clone(r.Txn.Compare), func(c *kvpb.Compare) bool { return c.Absence == 0 })
+		send(&kvpb.TxnPiece{Data: data, Last: true, ExpiriesMs: slices.Compact(expiries), Absences: absences})
 	}
 }
 
@@ -77,5 +78,9 @@ func appendExpiry(expiries []uint64, c *command.Command) []uint64 {
 }
 
 func pieceCommand(p *kvpb.TxnPiece) command.Command {
-	return command.Piece{ID: p.Id, Number: int(p.Number), Last: p.Last, Data: p.Data}.Command(p.Key)
+	c := command.Piece{ID: p.Id, Number: int(p.Number), Last: p.Last, Data: p.Data}.Command(p.Key)
+	if len(p.Absences) > 0 {
+		c.Watched = new(appendComparisons(nil, p.Absences))
+	}
+	return c
 }

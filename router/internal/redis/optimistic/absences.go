@@ -5,10 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
-	"github.com/miruvor/miruvor/shard/command"
 )
 
 // This file lets WATCH notice a key that was absent, was created, and is gone again (X63). The key's leader gives each
@@ -70,6 +68,10 @@ func (tx *Tx) absencesLast(compares []*kvpb.Compare) (bool, error) {
 		if other := tx.absences[string(c.Key)]; tx.entries[string(c.Key)].written || (other != 0 && other != c.Absence) {
 			return false, nil
 		}
+		// The commit goes to the shards of the loaded keys, and an earlier comparison may fail before this one loads its key.
+		if _, err := tx.load(c.Key); err != nil {
+			return false, err
+		}
 		own[string(c.Key)] = c.Absence
 		keys = append(keys, c.Key)
 	}
@@ -91,7 +93,6 @@ func (a absences) addTo(c *commit) {
 	if len(a) == 0 {
 		return
 	}
-	c.hasAbsences = true
 	c.txn.Compare = slices.DeleteFunc(c.txn.Compare, func(compare *kvpb.Compare) bool { return a[string(compare.Key)] != 0 })
 	compares := make([]*kvpb.Compare, 0, len(a)+len(c.txn.Compare))
 	for key, id := range a {
@@ -99,10 +100,6 @@ func (a absences) addTo(c *commit) {
 	}
 	c.txn.Compare = append(compares, c.txn.Compare...)
 }
-
-// errAbsencesInPieces refuses a commit whose comparisons a leader cannot see.
-var errAbsencesInPieces = kvpb.Error(redislimit.Commit.Detail("the transaction changes more than %d MiB, and watches a key that does not exist; "+
-	"nothing was written: create that key before WATCH, or change less at once", command.MaxBatchBytes>>20))
 
 // expiredAtOnce is the expiry of the put that commits a key which a job has created and deleted. The put removes the
 // key as a delete would, but also ends its absence.

@@ -43,8 +43,6 @@ type commit struct {
 	// wideParts is true if a commit with several hashes needs the work of a wide transaction (X50). One that is wide by
 	// its size is recognized when it is sent.
 	wideParts bool
-	// hasAbsences is true if a comparison names an absence (absences.go).
-	hasAbsences bool
 	// storeBytes is set if the commit is sent in pieces. It is the memory that a store needs to apply them.
 	storeBytes int
 }

@@ -81,9 +81,6 @@ func (tx *Tx) storeBytes(c *commit) int {
 
 // sendPieces sends a commit piece by piece. Only the last piece can write, so any earlier failure is a refusal.
 func (r *Runner) sendPieces(c commit, o transact.Options) (*kvpb.Response, error) {
-	if c.hasAbsences {
-		return nil, errAbsencesInPieces
-	}
 	var response *kvpb.Response
 	for request := range write.Pieces(c.asLarge(), rand.Uint64(), uint64(c.storeBytes)) {
 		response = r.callLarge(request, o)

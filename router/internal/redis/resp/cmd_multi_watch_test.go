@@ -88,9 +88,19 @@ func TestAConnectionWatchesALimitedNumberOfMissingKeys(t *testing.T) {
 	resptest.Exchange(t, c, most+"; watch a; watch b; multi; exec", "+OK +OK -ERR +OK *-1")
 }
 
-func TestALargeTransactionOnAMissingKeyIsRefused(t *testing.T) {
-	c, value := resptest.Dial(t, resptest.NewStore(), nil), strings.Repeat("v", 3<<20)
-	large := fmt.Sprintf("watch a; multi; mset {a}b %s {a}c %[1]s {a}d %[1]s; exec; dbsize", value)
-	resptest.Exchange(t, c, large, "+OK +OK +QUEUED -ERR :0")
-	resptest.Exchange(t, c, "set a 1; "+large, "+OK +OK +OK +QUEUED *1 +OK :4")
+func TestACommitInPiecesChecksAMissingKey(t *testing.T) {
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
+	c, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
+	large := fmt.Sprintf("multi; mset {a}b %s {a}c %[1]s {a}d %[1]s; exec; dbsize", strings.Repeat("v", 3<<20))
+	resptest.Exchange(t, c, "watch a", "+OK")
+	resptest.Exchange(t, other, "set a 1; del a", "+OK :1")
+	resptest.Exchange(t, c, large, "+OK +QUEUED *-1 :0")
+	resptest.Exchange(t, c, "watch a; "+large, "+OK +OK +QUEUED *1 +OK :3")
+}
+
+func TestAScriptInExecFailsAtAChangedKeyBesideAMissingOne(t *testing.T) {
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	for range 10 { // the order of the comparisons is random
+		resptest.Exchange(t, c, "watch a b; incrby a 0; multi; eval return(1) 0; exec", "+OK :0 +OK +QUEUED *-1")
+	}
 }
