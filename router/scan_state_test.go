@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -110,7 +111,9 @@ func TestWritesBehindTheLimitOfAScanAreNoConflict(t *testing.T) {
 			}
 			return nil, false
 		})
-		for _, r := range []*kvpb.ScanRequest{{Start: []byte("k\x00"), End: []byte("l"), Limit: 5}, {Start: []byte("k"), End: []byte("kz"), Limit: 5, Reverse: true}} {
+		for _, r := range []*kvpb.ScanRequest{
+			{Start: []byte("k\x00"), End: []byte("l"), Limit: 5}, {Start: []byte("k"), End: []byte("kz"), Limit: 5, Reverse: true},
+		} {
 			if records, err := h.Scan(t, r); valuesOf(records) != "vvvvv" || err != nil || h.Metric(t, snapshotsTaken) != 0 {
 				t.Errorf("%v: got %q with %v snapshots: %v", r, valuesOf(records), h.Metric(t, snapshotsTaken), err)
 			}
@@ -197,7 +200,7 @@ func TestTheErrorOfAScanWithoutAStateNamesTheLooseKind(t *testing.T) {
 				}
 				defer response.Body.Close()
 				body, err := io.ReadAll(response.Body)
-				if (response.StatusCode == 200 && !errors.Is(err, io.ErrUnexpectedEOF)) || !strings.Contains(string(body), "the option loose") {
+				if (response.StatusCode == http.StatusOK && !errors.Is(err, io.ErrUnexpectedEOF)) || !strings.Contains(string(body), "the option loose") {
 					t.Errorf("over HTTP: %s, %v", response.Status, err)
 				}
 			})

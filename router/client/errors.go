@@ -59,7 +59,7 @@ func (e *Error) Error() string {
 // ErrWrongType, ErrConflict, ErrConditionFailed and ErrPartial.
 func (e *Error) Is(target error) bool {
 	if target == ErrPartial {
-		return e.also == ErrPartial //nolint:errorlint // the field holds the sentinel itself
+		return e.also == ErrPartial
 	}
 	switch e.Kind {
 	case kvpb.Kind_KIND_REFUSED:

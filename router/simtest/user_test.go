@@ -89,7 +89,7 @@ func judgeSeed(t *testing.T, seed uint64, f faults, scene *userScene) (history [
 		w := newWorldOf(t, seed, f, scene)
 		byUser := make([][]*operation, users)
 		w.injectFaultsDuring(users, func(i int) { byUser[i] = newUser(w, i).run() })
-		history = slices.Concat(append(byUser, newUser(w, 0).readAll())...)
+		history = append(slices.Concat(byUser...), newUser(w, 0).readAll()...)
 		w.stop()
 	})
 	if err := checkAsOneRedis(history); err != nil {

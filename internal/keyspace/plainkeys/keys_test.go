@@ -18,7 +18,9 @@ const prefix = "{__ns:shop__}3:"
 var shop = plainkeys.New(keyspace.Namespace{Name: "shop"}.Database(3), true)
 
 // dataFields are the names of the fields of bytes that hold no key.
-var dataFields = []protoreflect.Name{"value", "text", "op", "words", "runs", "note", "token", "cut_token", "page_token", "next_page_token", "resume_token", "state"}
+var dataFields = []protoreflect.Name{
+	"value", "text", "op", "words", "runs", "note", "token", "cut_token", "page_token", "next_page_token", "resume_token", "state",
+}
 
 // betweenServers lists the fields that only routers, stores and miructl exchange.
 var betweenServers = []protoreflect.Name{

@@ -125,7 +125,9 @@ func (r *compareRun) run(source *importer.Redis) error {
 		return err
 	}
 	found := result.Mismatches
-	view := compareView{Compared: result.Compared, Repaired: result.Repaired, Deleted: result.Deleted, Differences: len(found), SourceChanged: result.SourceChanged}
+	view := compareView{
+		Compared: result.Compared, Repaired: result.Repaired, Deleted: result.Deleted, Differences: len(found), SourceChanged: result.SourceChanged,
+	}
 	view.Shown, view.BeforeRepair = r.viewMismatches(found), r.viewMismatches(result.Attempted)
 	if err := r.env.show(r.cmd, view, view.show); err != nil {
 		return err

@@ -14,7 +14,8 @@ import (
 // maxDumpBytes bounds a key that is read with DUMP, which stalls the server and needs memory on both sides.
 const maxDumpBytes = 64 << 20
 
-var errTooLargeToDump = uncarriable(fmt.Sprintf("key over %d MiB of a server that is written to, which only an RDB file holds as one version", maxDumpBytes>>20))
+var errTooLargeToDump = uncarriable(fmt.Sprintf(
+	"key over %d MiB of a server that is written to, which only an RDB file holds as one version", maxDumpBytes>>20))
 
 // complete adds a key that was read with several commands. In a server that is in use, they may have met different
 // versions of the key, so it is then read again with one.

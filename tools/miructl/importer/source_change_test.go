@@ -55,7 +55,8 @@ func TestAnImportFailsIfItsSourceChanges(t *testing.T) {
 		t.Errorf("a dry run: %v", err)
 	}
 	admintest.ExpectExit(t, run(&Import{Terminal: quiet}, busy()), exit.CodeIncomplete, "nothing was imported: the source has changed meanwhile: stop its writers")
-	admintest.ExpectExit(t, run(&Import{Terminal: onStep{quiet, "writing", write}}, NewRedis(s.plain, Database{})), exit.CodeIncomplete, "the copy may be outdated")
+	admintest.ExpectExit(t, run(&Import{Terminal: onStep{quiet, "writing", write}}, NewRedis(s.plain, Database{})),
+		exit.CodeIncomplete, "the copy may be outdated")
 	allowed := exit.Shortfalls{Allowed: true, Warnf: quiet.Warnf}
 	if err := run(&Import{Terminal: quiet, Overwrite: true, Confirmed: true, Shortfalls: allowed}, busy()); err != nil {
 		t.Errorf("with the user's consent: %v", err)

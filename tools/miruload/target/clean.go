@@ -43,7 +43,8 @@ func behind(keys []string) string {
 }
 
 func (s stream) Keys(ctx context.Context, prefix, cursor string) (keys []string, next string, _ error) {
-	for record, err := range s.client.Scan(ctx, client.Range{Start: []byte(max(prefix, cursor)), End: prefixEnd(prefix), Limit: keysPerPage, KeysOnly: true, Loose: true}) {
+	page := client.Range{Start: []byte(max(prefix, cursor)), End: prefixEnd(prefix), Limit: keysPerPage, KeysOnly: true, Loose: true}
+	for record, err := range s.client.Scan(ctx, page) {
 		if err != nil {
 			return nil, "", err
 		}
@@ -71,7 +72,9 @@ func (s stream) Delete(ctx context.Context, keys []string) (deleted int, err err
 func (u unary) Keys(ctx context.Context, prefix, cursor string) (keys []string, next string, err error) {
 	_, err = u.scans.run(u, func(withTypes bool) (int, error) {
 		keys = nil
-		request := &kvpb.ScanRequest{Start: []byte(max(prefix, cursor)), End: prefixEnd(prefix), Limit: keysPerPage, KeysOnly: true, WithTypes: withTypes, Loose: true}
+		request := &kvpb.ScanRequest{
+			Start: []byte(max(prefix, cursor)), End: prefixEnd(prefix), Limit: keysPerPage, KeysOnly: true, WithTypes: withTypes, Loose: true,
+		}
 		answers, err := u.kv.Scan(ctx, request)
 		for err == nil {
 			var page *kvpb.ScanResponse
