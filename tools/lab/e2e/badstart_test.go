@@ -1,7 +1,7 @@
 package e2e
 
 import (
-	"encoding/base64"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/tools/internal/launch"
@@ -282,23 +284,20 @@ func newerLog(t *testing.T, dir string) (restore func()) {
 	}
 }
 
-// setFormat changes the format of the records in etcd, through its gateway.
+// setFormat changes the format of the records in etcd.
 func (c *cluster) setFormat(format string) {
 	c.t.Helper()
-	b64 := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 	var etcd string
 	for _, arg := range c.pd.spec.Args {
 		if addr, ok := strings.CutPrefix(arg, "--etcd-client-addr="); ok {
 			etcd = addr
 		}
 	}
-	body := fmt.Sprintf(`{"key":%q,"value":%q}`, b64("/miruvor/format"), b64(format))
-	answer, err := http.Post("http://"+etcd+"/v3/kv/put", "application/json", strings.NewReader(body))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		c.t.Fatalf("etcd answers %s", answer.Status)
-	}
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{etcd}, Logger: zap.NewNop()})
+	expectNoError(c.t, err)
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(c.t.Context(), startTimeout)
+	defer cancel()
+	_, err = client.Put(ctx, "/miruvor/format", format)
+	expectNoError(c.t, err)
 }
