@@ -155,7 +155,7 @@ func padded(mset []string) *operation {
 	return op
 }
 
-// watchOrLock changes a key either under the lock, or provided that nobody has taken the lock meanwhile.
+// watchOrLock changes a key either under the lock, or provided that no user has taken the lock meanwhile.
 func (u *user) watchOrLock() {
 	data := plainKeys[0]
 	take, change, release := []string{"set", lockKey, u.value()}, []string{"set", data, u.value()}, []string{"del", lockKey}

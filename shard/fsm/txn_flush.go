@@ -7,7 +7,7 @@ import (
 
 // A flush is a transaction whose parts delete ranges of any size (X62). Its part differs from others in three ways:
 //
-//   - It locks its ranges against readers too, so nobody sees them half deleted.
+//   - It locks its ranges against readers too, so no read sees them half deleted.
 //   - It takes that lock beside the locks of earlier parts, and is refused until those have ended. It would otherwise
 //     never find a busy namespace without any lock.
 //   - Each TxnFinish that commits deletes only some keys, and is refused until none is left. So the part and the home's
