@@ -3,6 +3,7 @@ package rpc_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"reflect"
 	"strings"
 	"sync/atomic"
@@ -181,9 +182,9 @@ func TestAScanListsCollectionsWithTheirType(t *testing.T) {
 				t.Errorf("%+v: got %q, want %q", r, got, want)
 			}
 		}
-		_, body := h.HTTP(t, "GET", "/v1/scan?with_types=false&loose", "")
-		if strings.Count(body, `"key"`) != 3 || !strings.Contains(body, `"wrong_type":true`) {
-			t.Errorf("without types, a loose scan must end exactly at the collection: %s", body)
+		status, body := h.HTTP(t, "GET", "/v1/scan?with_types=false", "")
+		if status != http.StatusBadRequest || !strings.Contains(body, `"wrong_type":true`) {
+			t.Errorf("without types, the scan must fail at the collection: %d %s", status, body)
 		}
 	})
 }
