@@ -128,6 +128,7 @@ func (b *bank) stepsOf(c *bankCall) []*step {
 	switch c.kind {
 	case keyScan, rangeDeletion:
 		if c.flushes {
+			s.deletesBlindly = true
 			break
 		}
 		var each []*step
