@@ -170,7 +170,8 @@ func TestEndToEndEightClientsMoveStringsOf60MiB(t *testing.T) {
 	planned.begin()
 	c := console{planned, t.TempDir()}
 	c.run("namespace create shop")
-	shop := longStringClient(t, c.router.redis, c.tokenIn("shop"))
+	token := c.tokenIn("shop")
+	shop := longStringClient(t, c.router.redis, token)
 	expectPeaks := func(after string) {
 		for _, p := range append(slices.Clone(c.stores), c.router) {
 			peak := p.peakResidentBytes()
@@ -238,7 +239,7 @@ func TestEndToEndEightClientsMoveStringsOf60MiB(t *testing.T) {
 		return containsAll(string(log), "msg=applied")
 	})
 	other.run("standby promote" + backup.location)
-	expect("on the standby", longStringClient(t, other.router.redis, other.tokenIn("shop")))
+	expect("on the standby", longStringClient(t, other.router.redis, token))
 	other.run("backup restore" + backup.location + " --namespace shop --to-namespace restored")
 	expect("after the restore", longStringClient(t, other.router.redis, other.tokenIn("restored")))
 }
