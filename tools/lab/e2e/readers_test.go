@@ -99,8 +99,8 @@ func TestEndToEndARouterWithoutUsersServesNoForeignHost(t *testing.T) {
 	for host, want := range map[string]int{"localhost": http.StatusOK, "rebound.test": http.StatusForbidden} {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+c.router.http+"/v1/kv/k", http.NoBody)
 		expectNoError(t, err)
-		request.Host = host
-		response, err := http.DefaultClient.Do(request)
+		request.Host, request.Close = host, true
+		response, err := new(http.Transport).RoundTrip(request)
 		expectNoError(t, err)
 		response.Body.Close()
 		if response.StatusCode != want {
