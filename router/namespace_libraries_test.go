@@ -108,11 +108,12 @@ func TestNoCallOrRouteChangesLibraries(t *testing.T) {
 				}
 				for _, call := range libraryCalls() {
 					expectUnchanged(call[0], func() string {
-						return firstResponse(s.as(user), t, s.Fixture, kvpb.KV_ServiceDesc.ServiceName, call[0], strings.ReplaceAll(call[1], "KEY", key))
+						ctx := withFullKeys(s.as(user))
+						return firstResponse(ctx, t, s.Fixture, kvpb.KV_ServiceDesc.ServiceName, call[0], strings.ReplaceAll(call[1], "KEY", key))
 					})
 				}
 				for route := range borderRoutes {
-					expectUnchanged(route, func() string { return callRoute(t, s.Fixture, s.tokens[user], route, key, "") })
+					expectUnchanged(route, func() string { return callRoute(t, s.Fixture, s.tokens[user], route, key, "&keys=full") })
 				}
 			}
 		})
