@@ -106,6 +106,9 @@ const (
 	// Flushes lets one transaction delete ranges of any size.
 	Flushes Level = 16
 
+	// Oldest is the floor: the lowest level at which this build serves. It applies the entries of all lower levels, and
+	// raises a cluster to the floor before it serves anything.
+	Oldest Level = 15
 	// Newest is the highest level that this build reads and writes.
 	Newest = Flushes
 )
