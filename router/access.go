@@ -62,7 +62,7 @@ type policySource struct {
 // WatchRoutes passes each route update to the callback, and each update of the access policy to the router. If the
 // driver refuses the router, the router's last routes and users must not serve any longer.
 func (s policySource) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error {
-	err := s.WatchRoutesAndAccess(ctx, apply, s.router.onPolicy)
+	err := s.router.floor.watch(ctx, s.AccessPlacement, apply, s.router.onPolicy)
 	if pd.Refused(err) {
 		s.router.guard.Suspend(fmt.Errorf("the placement driver has refused this router: %w", err))
 	}

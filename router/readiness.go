@@ -15,6 +15,9 @@ func (r *Router) Ready() error {
 	if err := r.guard.Suspension(); err != nil {
 		return err
 	}
+	if err := r.floor.obstacle(); err != nil {
+		return err
+	}
 	return r.cache.Ready(r.placement)
 }
 

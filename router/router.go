@@ -57,6 +57,7 @@ import (
 type Router struct {
 	config    Config
 	placement Placement
+	floor     *floor
 	cache     *routes.Cache
 	pool      *backend.Pool
 	guard     *guard.Guard
@@ -107,8 +108,8 @@ func New(c Config) (*Router, error) {
 	}
 	registry := prometheus.NewRegistry()
 	for _, step := range []func(*prometheus.Registry) error{
-		r.openCeiling, r.connectPD, r.openGuard, r.openKeyCounts, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks,
-		r.openTracer, r.openCalls, r.listen, r.registerCeiling,
+		r.openCeiling, r.connectPD, r.openFloor, r.openGuard, r.openKeyCounts, r.openLoad, r.connectStores, r.registerRoutes,
+		r.registerLinks, r.openTracer, r.openCalls, r.listen, r.registerCeiling,
 	} {
 		if err := step(registry); err != nil {
 			r.release()
@@ -122,7 +123,7 @@ func New(c Config) (*Router, error) {
 func (r *Router) MetricsAddr() string { return r.telemetry.Addr() }
 
 // Run serves until ctx ends, then lets requests in flight finish within the
-// configured time.
+// configured time. It returns level.ErrBelowFloor if the cluster is too old for this release.
 func (r *Router) Run(ctx context.Context) error {
 	defer r.release()
 	g, ctx := errgroup.WithContext(ctx)
@@ -206,6 +207,11 @@ func (r *Router) connectPD(*prometheus.Registry) error {
 	member := "router at " + cmp.Or(r.config.Advertise, r.config.Addr)
 	r.placement, err = pd.Open(r.config.PD, pd.Options{Credentials: creds, Dial: r.config.Dial, Log: r.config.Log, Member: member, TLS: r.config.TLS})
 	return err
+}
+
+func (r *Router) openFloor(*prometheus.Registry) error {
+	r.floor = newFloor(r.placement, r.config.Log)
+	return nil
 }
 
 func (r *Router) connectStores(registry *prometheus.Registry) error {
@@ -313,8 +319,11 @@ func (r *Router) measureQuotas(ctx context.Context) {
 }
 
 // attach registers this router's addresses with the placement driver until ctx ends, so that clients can discover the
-// router.
+// router. It first waits for the floor.
 func (r *Router) attach(ctx context.Context) error {
+	if err := r.floor.await(ctx); err != nil {
+		return err
+	}
 	self := &pdpb.RouterReport{
 		GrpcAddr: cmp.Or(r.config.Advertise, r.Addr()), MetricsAddr: r.MetricsAddr(), NewestLevel: uint32(level.Newest),
 		RedisAddr: r.advertised(r.RedisAddr()), HttpAddr: r.advertised(r.HTTPAddr()),
@@ -362,8 +371,9 @@ func (r *Router) stop(cause error) {
 	close(r.leaving)
 	r.publishReadiness()
 	// Keep serving for LeaveDelay, so that clients can move to other routers. Skip that if the router runs inside a
-	// store's process and the store has failed, because the process must then restart soon.
-	if !errors.Is(cause, daemon.ErrHostEnded) {
+	// store's process and the store has failed, because the process must then restart soon. Below the floor, the router
+	// has never had a client.
+	if !errors.Is(cause, daemon.ErrHostEnded) && !errors.Is(cause, level.ErrBelowFloor) {
 		<-time.After(r.config.LeaveDelay)
 	}
 
