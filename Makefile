@@ -68,10 +68,12 @@ WRITE_CHECKSUMS := cd dist && sha256sum -- *miru* >SHA256SUMS && cat SHA256SUMS
 # The Debian 12 that `make package-test` copies for each machine; made if it is missing.
 DEBIAN_ROOT ?= .cache/bookworm
 
-# Releases 0.1 to 1.0.0-rc.4: their interfaces keep working (docs/internals/levels.md).
+# Releases 0.1 to 1.0.0-rc.4: their stored data opens (docs/internals/levels.md). The tests of stored data read this line.
 RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c 30b5da0fe72db6fc69d86b43220f2826bd91c82c e6c42c6090307ee53cdda4a1b1d8b4ce30877e48 545e38ff431f6228f764f972fdd02626fa9b5a9a 0e64c53f1aab5b921d824097c9d5f3de90ffcac3 e8b9238f3313d4104adbde77426aa0ac74a35514 1528fa318c3d93f8dca544f12710f09ecb71eb27
-# The commits that `make two-releases` upgrades from, and the tests that it runs.
-BEFORE   ?= $(RELEASED)
+# The one release whose interfaces hold, and whose processes work beside those of this commit.
+LAST_RELEASE := $(lastword $(RELEASED))
+# The commit that `make two-releases` upgrades from, and the tests that it runs.
+BEFORE   ?= $(LAST_RELEASE)
 UPGRADES ?= TwoReleases
 
 # Many tests wait for timers and disks, so more of them run at once than there are cores.
@@ -203,7 +205,7 @@ fmt: $(GOLANGCI) ## Format the Go code as lint wants it.
 proto: $(BUF) ## Generate the Go code of the .proto files.
 	cd proto && PATH="$(TOOLS):$$PATH" buf generate
 
-lint: lint-sources lint-binaries ## Check style, correctness, generated files and compatibility with the releases.
+lint: lint-sources lint-binaries ## Check style, correctness, generated files and compatibility with the last release.
 
 lint-sources: lint-go lint-cpp lint-proto lint-compat lint-examples lint-workflows
 
@@ -229,7 +231,7 @@ lint-proto: $(BUF)
 	@PATH="$(TOOLS):$$PATH" scripts/proto-check
 
 lint-compat: $(BUF) $(APIDIFF)
-	@PATH="$(TOOLS):$$PATH" scripts/compat-check $(lastword $(RELEASED))
+	@PATH="$(TOOLS):$$PATH" scripts/compat-check $(LAST_RELEASE)
 
 lint-interfaces: build
 	MIRUVOR_BIN="$(CURDIR)/bin" $(GO) test -count=1 -v -run ListedInterfaces ./tools/lab/e2e
@@ -252,8 +254,8 @@ console: ## Format the console's page, and build it into router/internal/api/con
 sdk: $(BUF) ## Generate the messages and the reference pages of the Python and Node.js clients, and format their sources and examples.
 	PATH="$(TOOLS):$$PATH" scripts/sdk generate
 
-sdk-lint: $(BUF) ## Lint and type-check the Python and Node.js clients, their tests and examples, and compare their API with the releases.
-	PATH="$(TOOLS):$$PATH" scripts/sdk lint $(RELEASED)
+sdk-lint: $(BUF) ## Lint and type-check the Python and Node.js clients, their tests and examples, and compare their API with the last release.
+	PATH="$(TOOLS):$$PATH" scripts/sdk lint $(LAST_RELEASE)
 
 lint-reference: build $(BUF)
 	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" $(GO) test -count=1 -run '^TestReference' ./tools/lab/e2e
@@ -383,17 +385,12 @@ ssh-test: build ## Run miruload capacity over ssh on twelve network namespaces; 
 		scripts/system-packages --no-start openssh-server openssh-client iproute2
 	MIRUVOR_BIN="$(CURDIR)/bin" SSH_STORES=$(SSH_STORES) $(GO) test -count=1 -v -run CapacityOverSSH ./tools/miruload/cli
 
-two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) under load, in every order, and back.
-	set -e; for commit in $(BEFORE); do \
-		before=$$(scripts/build-commit $$commit); \
-		echo "two-releases: from $$commit"; \
-		MIRUVOR_BIN_BEFORE="$$before" MIRUVOR_BIN="$(CURDIR)/bin" \
-			$(GOTEST) -count=1 -v -parallel 4 -timeout 1h -run '$(UPGRADES)' ./tools/lab/e2e; \
-	done
+two-releases: build ## Upgrade clusters of the commit BEFORE (the last release) under load, in every order, and back.
+	before=$$(scripts/build-commit $(BEFORE)) && MIRUVOR_BIN_BEFORE="$$before" MIRUVOR_BIN="$(CURDIR)/bin" \
+		$(GOTEST) -count=1 -v -parallel 4 -timeout 1h -run '$(UPGRADES)' ./tools/lab/e2e
 
-two-releases-short: BEFORE = $(lastword $(RELEASED))
 two-releases-short: UPGRADES = TwoReleases(InEveryOrder|UpToTheRaise)/r123p
-two-releases-short: ## The same from the newest release, in one order; skipped if the checkout lacks that commit.
+two-releases-short: ## The same in one order; skipped if the checkout lacks that commit.
 	@if git cat-file -e '$(BEFORE)^{commit}' 2>/dev/null; then \
 		$(MAKE) two-releases BEFORE=$(BEFORE) UPGRADES='$(UPGRADES)'; \
 	else echo "two-releases: SKIPPED: this checkout lacks $(BEFORE), so upgrades from it are NOT tested. Run git fetch --unshallow." >&2; fi
@@ -428,8 +425,8 @@ word-list:
 package-test: dist ## Follow docs/operations/deploy.md on three fresh Debian 12 containers, then upgrade and purge; needs root.
 	scripts/package-test $(DEBIAN_ROOT) $(SHORT)
 
-years-test: dist ## Take a cluster of the newest release through an upgrade, every change of its machines and a restore, on containers; needs root.
-	released=$$(scripts/build-commit $(lastword $(RELEASED)) dist) && scripts/years-test $(DEBIAN_ROOT) "$$released" $(SHORT)
+years-test: dist ## Take a cluster of the last release through an upgrade, every change of its machines and a restore, on containers; needs root.
+	released=$$(scripts/build-commit $(LAST_RELEASE) dist) && scripts/years-test $(DEBIAN_ROOT) "$$released" $(SHORT)
 
 chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods and the compose file's services in namespaces.
 	cd tools/lab/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...

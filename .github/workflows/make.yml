@@ -44,7 +44,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the checks of compatibility build the older releases
+          fetch-depth: 0 # the checks of compatibility build the last release
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:

@@ -17,6 +17,9 @@ import (
 // interfaceList has one line for each name that users' scripts may depend on.
 const interfaceList = "testdata/interfaces.txt"
 
+// promisedLoadVerbs are the verbs of miruload that the list covers. The others are studies, which any release can change.
+var promisedLoadVerbs = []string{"run", "compare", "clean", "completion", "help"}
+
 var (
 	helpSection = regexp.MustCompile(`(?m)^([A-Z].*):\n((?:  .*\n)+)`)
 	notVerbs    = regexp.MustCompile(`^(Usage|Aliases|Examples|Flags|Global Flags)`)
@@ -31,7 +34,7 @@ var (
 // metric of the list. make lint runs this test; make interfaces adds new names.
 func TestListedInterfacesExist(t *testing.T) {
 	offered := interfaces{}
-	for _, binary := range []string{"miructl", "miruload", "miruchaos", "miruvor-pd", "miruvor-kvnode", "miruvor-router"} {
+	for _, binary := range []string{"miructl", "miruload", "miruvor-pd", "miruvor-kvnode", "miruvor-router"} {
 		offered.addCommand(t, binary)
 	}
 	c := startCluster(t, 3, 3, fewReplicas)
@@ -48,7 +51,7 @@ func TestListedInterfacesExist(t *testing.T) {
 	listed := readLines(t, interfaceList)
 	for _, name := range listed {
 		if !offered[name] {
-			t.Errorf("%q is gone, and users may depend on it: keep it working beside its replacement", name)
+			t.Errorf("%q is gone, and users may depend on it: keep it working, or remove it from the list and say so in the changelog", name)
 		}
 		delete(offered, name)
 	}
@@ -101,7 +104,9 @@ func (s interfaces) addCommand(t *testing.T, command string) {
 		}
 	}
 	for _, verb := range verbsOf(help) {
-		s.addCommand(t, command+" "+verb)
+		if command != "miruload" || slices.Contains(promisedLoadVerbs, verb) {
+			s.addCommand(t, command+" "+verb)
+		}
 	}
 }
 
