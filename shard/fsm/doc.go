@@ -40,4 +40,5 @@
 //	the first count of older data; in a split     counters_cursor.go; split_counters.go, split_excess.go
 //	how an etcd's command and timers are applied  etcd.go; package etcd has what they do
 //	version numbers; which history they are of    versions.go; ancestry.go
+//	the logs that hold each level's rules fixed   replay_scenes_test.go; replay_record_test.go
 package fsm
