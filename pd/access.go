@@ -86,6 +86,8 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 		switch {
 		case next == nil:
 			return nil, meta.Refuse("the request has no policy: send the result of GetAccess with your changes")
+		case !req.KnowsEviction:
+			return nil, meta.Refuse("this client is too old to change users, because it would delete namespaces and quotas: upgrade miructl")
 		case req.Nonce != 0 && slices.Contains(stored.Nonces, req.Nonce):
 			return nil, nil
 		case next.Revision != stored.Revision:
@@ -94,15 +96,6 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 		}
 		if err := access.Unredact(next, stored); err != nil {
 			return nil, meta.Refuse("%v", err)
-		}
-		if !req.KnowsStorageQuotas {
-			access.KeepStorageQuotas(next, stored)
-		}
-		if !req.KnowsNamespaces {
-			access.KeepNamespaces(next, stored)
-		}
-		if !req.KnowsEviction {
-			access.KeepEviction(next, stored)
 		}
 		next.Keyspaces, next.WatchKey = stored.Keyspaces, watchKeyFor(next, stored)
 		next.UsersWithheld, next.StoresKeyspaceEvents, next.Durability, next.ShardsLevel = false, false, nil, 0

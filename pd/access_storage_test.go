@@ -6,11 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
 	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/cluster"
@@ -58,26 +54,5 @@ func TestAnOlderRouterCannotIgnoreAQuotaOfStorageUnnoticed(t *testing.T) {
 	editAccess(t, admin, limitStorage(0))
 	if reported() {
 		t.Error("health names the router although no quota is left")
-	}
-}
-
-func TestAnOlderClientKeepsTheQuotasOfStorage(t *testing.T) {
-	p := startOn(t, member.Client(t), protected(t))
-	admin := openAs(t, p.Addr(), tlsconfig.Files{}, "admin", "admin-secret")
-	editAccess(t, admin, limitStorage(100))
-	editAccess(t, admin, setEnabled(false))
-	policy, _ := admin.GetAccess(slowCall(t))
-	policy.Quota, policy.Users[0].Quota = nil, &pdpb.Quota{Keys: 5}
-	conn, err := grpc.NewClient(p.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	if _, err := pdpb.NewAccessClient(conn).SetAccess(slowCall(t), &pdpb.SetAccessRequest{Policy: policy}); err != nil {
-		t.Fatal(err)
-	}
-	policy, _ = admin.GetAccess(slowCall(t))
-	if limits := access.StorageQuotas(policy); limits[""] != 100 || limits["admin"] != 100 || policy.Users[0].Quota.Keys != 5 {
-		t.Errorf("the policy is %v", policy)
 	}
 }

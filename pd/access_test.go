@@ -137,37 +137,11 @@ func TestANewStoreMayViewAProtectedClusterButNotChangeIt(t *testing.T) {
 	wantError(t, store.Placement().RaiseLevel(slowCall(t)), "authentication required")
 }
 
-func TestAnOlderRouterCannotServeAProtectedCluster(t *testing.T) {
-	p := startOn(t, member.Client(t), protected(t))
-	admin := openAs(t, p.Addr(), tlsconfig.Files{}, "admin", "admin-secret")
-	editAccess(t, admin, setEnabled(false))
-	ctx, detach := context.WithCancel(t.Context())
-	defer detach()
-	attached, _ := stub(t, p.Addr()).AttachRouter(ctx)
-	attached.Send(&pdpb.RouterReport{GrpcAddr: "127.0.0.1:1"})
-	attached.Recv()
-	routes, _ := stub(t, p.Addr()).WatchRoutes(slowCall(t), &pdpb.WatchRoutesRequest{})
-	routes.Recv()
-
-	_, err := admin.EditAccess(slowCall(t), setEnabled(true))
-	wantError(t, err, "too old")
-	detach()
-	waittest.UntilNil(t, "authentication is enabled", func() error {
-		_, err := admin.EditAccess(t.Context(), setEnabled(true))
-		return err
-	})
-	for err = nil; err == nil; {
-		_, err = routes.Recv()
-	}
-	wantError(t, err, "too old")
-}
-
-func TestAnOpenClusterWarnsAndStoresNoUsersBelowTheirLevel(t *testing.T) {
+func TestAnOpenClusterWarns(t *testing.T) {
 	for insecure, warnings := range map[bool]int{false: 2, true: 0} {
 		t.Run(fmt.Sprint(insecure), func(t *testing.T) {
 			p := startOn(t, member.Client(t), Config{Insecure: insecure})
-			_, err := open(t, p.Addr()).EditAccess(slowCall(t), addUser("ann"))
-			wantError(t, err, "need feature level 3")
+			waitReady(t, p)
 			if _, page := get(t, "http://"+p.MetricsAddr()+"/metrics"); !strings.Contains(page, fmt.Sprint("\nmiruvor_pd_security_warnings ", warnings)) {
 				t.Errorf("the metrics do not show %d warnings", warnings)
 			}

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
@@ -69,7 +68,7 @@ func TestEveryAdministrativeCallCanBeRepeatedAtANewLeader(t *testing.T) {
 		&pdpb.RaiseLevelRequest{}, &pdpb.ResetTimeRequest{},
 		&pdpb.ChangeShardRequest{Shard: 1, Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER, Nonce: 1001},
 		&pdpb.ChangeShardRequest{Shard: 2, Action: pdpb.ShardAction_SHARD_ACTION_MOVE, From: 1, Nonce: 1002},
-		&pdpb.SetAccessRequest{Policy: policy, Nonce: 1003},
+		&pdpb.SetAccessRequest{Policy: policy, Nonce: 1003, KnowsEviction: true},
 		&pdpb.ForgetRouterRequest{Addr: "gone:1"},
 		&pdpb.ReportBackupRequest{Backup: &pdpb.BackupStatus{Location: "s3://b/kept", IntervalMs: 10_000}},
 		&pdpb.ForgetBackupRequest{Location: "s3://b/gone"},
@@ -190,7 +189,7 @@ func attemptCall(t *testing.T, addr string, number int, method string, req proto
 // joinNewest adds a store that supports every feature level.
 func (m *moving) joinNewest() (stop func()) {
 	s := newFakeStore(m.t, []string{m.addr}, fmt.Sprintf("dir-%d", len(m.stores)+1))
-	s.groups, s.identity.NewestLevel = m.groups, uint32(level.Newest)
+	s.groups = m.groups
 	m.stores = append(m.stores, s)
 	if _, err := m.client.Register(slowCall(m.t), s.identity); err != nil { // so IDs are in order
 		m.t.Fatal(err)

@@ -98,6 +98,8 @@ type Config struct {
 
 	// timing lets tests change the timeouts of cluster.View.
 	timing cluster.Timing
+	// floorTiming lets tests shorten the wait before the raise to the floor.
+	floorTiming floorTiming
 	// reviewTimeout defaults to defaultReviewTimeout. Tests raise it, so that they never see outdated health issues.
 	reviewTimeout time.Duration
 	// iterations is the iteration count for hashing the password in AdminPasswordFile. Tests lower it to save time.
@@ -116,6 +118,7 @@ func DefaultConfig() Config { return Config{}.withDefaults() }
 func (c Config) withDefaults() Config {
 	c.Name = cmp.Or(c.Name, "pd-1")
 	c.timing = cmp.Or(c.timing, cluster.DefaultTiming)
+	c.floorTiming = cmp.Or(c.floorTiming, floorTiming{least: floorWaitLeast, most: floorWaitMost})
 	c.reviewTimeout = cmp.Or(c.reviewTimeout, defaultReviewTimeout)
 	c.DataDir = cmp.Or(c.DataDir, filepath.Join("data", c.Name))
 	c.Addr = cmp.Or(c.Addr, net.JoinHostPort("127.0.0.1", strconv.Itoa(7500+10*c.number())))

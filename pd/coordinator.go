@@ -151,6 +151,9 @@ func (c *coordinator) runOnce(ctx context.Context) error {
 	if err := c.mode.store(ctx, c.metaTerm); err != nil {
 		return err
 	}
+	if err := c.markCopied(ctx); err != nil {
+		return err
+	}
 	if err := c.storeSynced(ctx, time.Now()); err != nil {
 		return err
 	}

@@ -92,7 +92,7 @@ func TestEventsOutlastTheirLeader(t *testing.T) {
 	}
 }
 
-func TestEventsAreNotStoredWhileAReleasedDriverCanLead(t *testing.T) {
+func TestAMissingStoreIsAStoredEvent(t *testing.T) {
 	t.Parallel()
 	p := startOn(t, member.Client(t), Config{Shards: 2})
 	m := startMoving(t, p.Addr(), 3, 2)
@@ -106,13 +106,10 @@ func TestEventsAreNotStoredWhileAReleasedDriverCanLead(t *testing.T) {
 	if e := m.awaitEvent("store 4 at", false); e.Type != pdpb.EventIssue {
 		t.Errorf("the event is %v", e)
 	}
-	if err := m.client.Placement().SteerScheduler(slowCall(t), &pdpb.SteerSchedulerRequest{Pause: true}); err != nil {
-		t.Fatal(err)
-	}
-	m.awaitEvent("halted", false) // so the earlier events have had their chance to be saved
-	list, err := m.client.Placement().ListEvents(slowCall(t))
-	if stored := storedEvents(t, member.Client(t)); err != nil || list.Persistent || stored != "" {
-		t.Errorf("the list is %v, %v, and etcd has %q", list, err, stored)
+	etcd := member.Client(t)
+	waittest.Until(t, "the event is saved", func() bool { return strings.Contains(storedEvents(t, etcd), "store 4 at") })
+	if list, err := m.client.Placement().ListEvents(slowCall(t)); err != nil || !list.Persistent {
+		t.Errorf("the list is %v, %v", list, err)
 	}
 }
 

@@ -3,7 +3,6 @@ package pd
 import (
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -13,7 +12,6 @@ func TestStoresLearnEachRevisionOfTheAccessPolicy(t *testing.T) {
 	t.Parallel()
 	addr := startOn(t, member.Client(t), Config{Shards: 1, InitialStores: 1}).Addr()
 	s := newFakeStore(t, []string{addr}, "dir")
-	s.identity.NewestLevel = uint32(level.Newest)
 	s.run()
 	c := open(t, addr)
 	waitRunning(t, c, 1)
@@ -39,7 +37,6 @@ func TestStoresGetNoRevisionBeforeRoutersCanGetIt(t *testing.T) {
 	var stops []func()
 	for _, directory := range []string{"a", "b", "c"} {
 		s := newFakeStore(t, []string{p.Addr()}, directory)
-		s.identity.NewestLevel = uint32(level.Newest)
 		stores, stops = append(stores, s), append(stops, s.run())
 	}
 	waitRunning(t, openAs(t, p.Addr(), tlsconfig.Files{}, "admin", "admin-secret"), 1)

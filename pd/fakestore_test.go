@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -73,7 +74,7 @@ func newFakeStore(t *testing.T, endpoints []string, directory string) *fakeStore
 	}
 	return &fakeStore{
 		t: t, client: c, wake: make(chan struct{}, 1),
-		identity: &pdpb.RegisterRequest{DirectoryId: directory, Boot: 1, Nonce: 77, Addr: directory + ":7600"},
+		identity: &pdpb.RegisterRequest{DirectoryId: directory, Boot: 1, Nonce: 77, Addr: directory + ":7600", NewestLevel: uint32(level.Newest)},
 		replicas: map[uint64]*pdpb.ReplicaReport{}, changed: map[uint64]bool{}, names: map[uint64]uint64{},
 		instructions: map[string]int{},
 	}
@@ -186,7 +187,7 @@ func (s *fakeStore) form(shard *metapb.Shard) {
 	s.set(&pdpb.ReplicaReport{
 		Shard: shard.Id, Peer: s.names[shard.Id], State: pdpb.ReplicaState_REPLICA_STATE_RUNNING,
 		Epoch: &metapb.Epoch{Generation: f.Generation, Version: shard.Version},
-		Term:  1, Leader: f.Members[0].Id, Peers: f.Members, ConfIndex: 1,
+		Level: f.Level, Term: 1, Leader: f.Members[0].Id, Peers: f.Members, ConfIndex: 1,
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -86,7 +87,7 @@ func opening(i int, self *pdpb.RegisterRequest) *pdpb.StoreReport {
 func TestAFollowerForwardsStreams(t *testing.T) {
 	leader, other, conn := pair(t, Config{InitialStores: 1, Shards: 2})
 	pd := pdpb.NewPDClient(conn)
-	self := &pdpb.RegisterRequest{DirectoryId: "x", Boot: 1, Nonce: 1, Addr: "x:1"}
+	self := &pdpb.RegisterRequest{DirectoryId: "x", Boot: 1, Nonce: 1, Addr: "x:1", NewestLevel: uint32(level.Newest)}
 	registered, err := pd.Register(t.Context(), self)
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +118,7 @@ func TestAFollowerForwardsStreams(t *testing.T) {
 		t.Errorf("a stream that the store closed ended with %v", err)
 	}
 
-	watch, err := pd.WatchRoutes(t.Context(), &pdpb.WatchRoutesRequest{})
+	watch, err := pd.WatchRoutes(t.Context(), &pdpb.WatchRoutesRequest{NewestLevel: uint32(level.Newest), KnowsNamespaces: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +129,7 @@ func TestAFollowerForwardsStreams(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := attached.Send(&pdpb.RouterReport{GrpcAddr: "r:1"}); err != nil {
+	if err := attached.Send(&pdpb.RouterReport{GrpcAddr: "r:1", NewestLevel: uint32(level.Newest)}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := attached.Recv(); err != nil {
@@ -157,7 +158,7 @@ func TestAFollowerForwardsStreams(t *testing.T) {
 func TestCancellationPropagatesToAForwardedCall(t *testing.T) {
 	leader, _, conn := pair(t, Config{InitialStores: 1})
 	ctx, cancel := context.WithCancel(t.Context())
-	watch, err := pdpb.NewPDClient(conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{})
+	watch, err := pdpb.NewPDClient(conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{NewestLevel: uint32(level.Newest), KnowsNamespaces: true})
 	if err != nil {
 		t.Fatal(err)
 	}

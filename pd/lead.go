@@ -13,7 +13,7 @@ import (
 )
 
 // lead enters the drivers' leader election, and acts as the leader once it has won. Whenever it loses the leadership,
-// it starts over, until ctx ends.
+// it starts over, until ctx ends. It fails if it meets a running cluster below the floor.
 func (s *Server) lead(ctx context.Context) error {
 	if !s.waitForMember(ctx) {
 		return nil
@@ -28,7 +28,9 @@ func (s *Server) lead(ctx context.Context) error {
 }
 
 func (s *Server) candidate() meta.Candidate {
-	return meta.Candidate{Name: s.config.Name, Addr: s.Addr(), Newest: level.Newest, KnowsStorageQuotas: true, Flags: s.config.creationFlags()}
+	return meta.Candidate{
+		Name: s.config.Name, Addr: s.Addr(), Newest: level.Newest, Oldest: level.Oldest, KnowsStorageQuotas: true, Flags: s.config.creationFlags(),
+	}
 }
 
 // leadOnce campaigns, leads for one term, and returns when that term is over.
@@ -48,6 +50,7 @@ func (s *Server) leadOnce(ctx context.Context) error {
 		}
 	}()
 
+	defer s.floor.Store(nil)
 	t, err := openTerm(ctx, end, s, metaTerm)
 	if err != nil {
 		return err
@@ -60,6 +63,7 @@ func (s *Server) leadOnce(ctx context.Context) error {
 	}
 	// Start serving calls as the leader only now, after the cluster's state has been loaded from etcd.
 	s.term.Store(t)
+	s.floor.Store(nil)
 	s.campaignErr.Store(nil)
 	defer s.term.Store(nil)
 	t.updateDrivers(s)
@@ -108,7 +112,7 @@ func (s *Server) waitForMember(ctx context.Context) bool {
 }
 
 // retryLoop runs a function again and again. It backs off while the function keeps failing quickly, and logs each new
-// cause of failure.
+// cause of failure. Only level.ErrBelowFloor is final.
 func (s *Server) retryLoop(ctx context.Context, what string, do func(context.Context) error) error {
 	pause := &backoff.ExponentialBackOff{
 		InitialInterval:     50 * time.Millisecond,
@@ -122,6 +126,9 @@ func (s *Server) retryLoop(ctx context.Context, what string, do func(context.Con
 		err := do(ctx)
 		if ctx.Err() != nil {
 			return nil
+		}
+		if errors.Is(err, level.ErrBelowFloor) {
+			return err
 		}
 		if cause := fmt.Sprint(err); cause != logged {
 			logged = cause

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
@@ -69,7 +70,7 @@ func TestADeposedDriverWritesNothingAndRedirects(t *testing.T) {
 	}
 	waitLeads(t, b)
 
-	_, err = old.register(t.Context(), &pdpb.RegisterRequest{DirectoryId: "y", Boot: 1, Nonce: 1, Addr: "y:1"})
+	_, err = old.register(t.Context(), &pdpb.RegisterRequest{DirectoryId: "y", Boot: 1, Nonce: 1, Addr: "y:1", NewestLevel: uint32(level.Newest)})
 	if err == nil {
 		t.Error("a deposed leader registered a store")
 	}
@@ -130,7 +131,9 @@ func TestThreeDriversSurviveTheLossOfTheirLeader(t *testing.T) {
 	}
 	c := open(t, endpoints...)
 	for _, dir := range []string{"a", "b", "c"} {
-		startStore(t, endpoints, dir)
+		s := newFakeStore(t, endpoints, dir)
+		s.identity.NewestLevel = uint32(level.Oldest) // so that a raise remains to be blocked
+		s.run()
 	}
 	before := waitRunning(t, c, 4)
 	waittest.UntilNil(t, "all three are listed", func() error {

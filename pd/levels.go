@@ -49,8 +49,12 @@ func (c *coordinator) raiseLevel(ctx context.Context, target func(*cluster.View,
 		return err
 	}
 	c.withView(func(v *cluster.View) { v.SetLevel(to) })
-	c.log.Info("raised the feature level; older releases can no longer join", "from", from, "to", to)
+	c.logRaise(from, to)
 	return nil
+}
+
+func (t *term) logRaise(from, to level.Level) {
+	t.log.Info("raised the feature level; older releases can no longer join", "from", from, "to", to)
 }
 
 func driversOf(e *meta.Election) []cluster.Process {

@@ -93,6 +93,19 @@ const (
 	maxEventInterval = 10 * time.Second
 )
 
+// Limits for raising a cluster to the floor (floor.go).
+const (
+	// floorWaitLeast lets every process call that has noticed the change of the leader. A client pauses for up to 3 s.
+	floorWaitLeast = 5 * time.Second
+	// floorWaitMost also covers a store whose stream to the former leader has yet to time out, which takes 13 s.
+	floorWaitMost      = 15 * time.Second
+	floorCheckInterval = 50 * time.Millisecond
+	// maxFloorCallers bounds the stores that the leader remembers meanwhile.
+	maxFloorCallers = 4096
+	// olderDriversInterval is how often a driver looks for drivers of an older release.
+	olderDriversInterval = time.Second
+)
+
 // Limits for answering a request for the cluster's status (health.go).
 const (
 	// defaultReviewTimeout is how long a status request waits for up-to-date health issues. The goroutine that

@@ -61,7 +61,9 @@ func (s *Server) useEtcd(ctx context.Context) error {
 			return err
 		}
 		group, running := errgroup.WithContext(ctx)
-		for _, run := range []func(context.Context) error{s.follow, s.lead, s.watchMember, s.watchDrivers, s.watchLinks, s.watchHistories, s.watchAuthorities} {
+		for _, run := range []func(context.Context) error{
+			s.follow, s.lead, s.watchMember, s.watchDrivers, s.watchOlderDrivers, s.watchLinks, s.watchHistories, s.watchAuthorities,
+		} {
 			group.Go(func() error { return run(running) })
 		}
 		cause := group.Wait()

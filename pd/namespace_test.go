@@ -20,16 +20,15 @@ import (
 )
 
 // startAt starts a protected cluster whose one store supports a level.
-func startAt(t *testing.T, l level.Level) (p *process, admin *client.Client, store *fakeStore, stopStore func()) {
+// startProtected runs a cluster of one store that requires authentication.
+func startProtected(t *testing.T) (p *process, admin *client.Client) {
 	config := protected(t)
 	config.Shards, config.InitialStores = 1, 1
 	p = startOn(t, member.Client(t), config)
-	store = newFakeStore(t, []string{p.Addr()}, "dir")
-	store.identity.NewestLevel = uint32(l)
-	stopStore = store.run()
+	startStore(t, []string{p.Addr()}, "dir")
 	admin = openAs(t, p.Addr(), tlsconfig.Files{}, "admin", "admin-secret")
 	waitRunning(t, admin, 1)
-	return p, admin, store, stopStore
+	return p, admin
 }
 
 // addTenant adds the namespaces shop and wiki, and the user ann, who has every role in shop.
@@ -42,7 +41,7 @@ func addTenant(p *pdpb.AccessPolicy) error {
 
 func TestAUserOfANamespaceCannotAdministerAnOpenCluster(t *testing.T) {
 	t.Parallel()
-	p, admin, _, _ := startAt(t, level.Newest)
+	p, admin := startProtected(t)
 	editAccess(t, admin, addTenant)
 	editAccess(t, admin, setEnabled(false))
 	conn, _ := grpc.NewClient(p.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -61,7 +60,7 @@ func TestAUserOfANamespaceCannotAdministerAnOpenCluster(t *testing.T) {
 
 func TestAUserOfANamespaceLearnsNothingOfTheCluster(t *testing.T) {
 	t.Parallel()
-	p, admin, _, _ := startAt(t, level.Newest)
+	p, admin := startProtected(t)
 	editAccess(t, admin, addTenant)
 	conn, _ := grpc.NewClient(p.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	defer conn.Close()
@@ -82,7 +81,7 @@ func TestAUserOfANamespaceLearnsNothingOfTheCluster(t *testing.T) {
 
 func TestOlderReleasesCannotFreeAUserOfANamespace(t *testing.T) {
 	t.Parallel()
-	p, admin, _, _ := startAt(t, level.Newest)
+	p, admin := startProtected(t)
 	editAccess(t, admin, addTenant)
 
 	routes, _ := stub(t, p.Addr()).WatchRoutes(slowCall(t), &pdpb.WatchRoutesRequest{WithAccess: true})
@@ -101,9 +100,8 @@ func TestOlderReleasesCannotFreeAUserOfANamespace(t *testing.T) {
 	wantError(t, err, "upgrade miructl")
 	policy, _ := admin.GetAccess(slowCall(t))
 	policy.Namespaces, policy.Keyspaces, access.Find(policy.Users, "ann").Namespace = nil, 0, ""
-	if _, err := old.SetAccess(ctx, &pdpb.SetAccessRequest{Policy: policy}); err != nil {
-		t.Fatal(err)
-	}
+	_, err = old.SetAccess(ctx, &pdpb.SetAccessRequest{Policy: policy, KnowsStorageQuotas: true})
+	wantError(t, err, "upgrade miructl")
 	if stored := p.leading().policy.Load(); stored.User("ann").Namespace() == nil || !stored.HasKeyspaces() {
 		t.Errorf("an older tool has left %v", stored.Record())
 	}
@@ -111,7 +109,7 @@ func TestOlderReleasesCannotFreeAUserOfANamespace(t *testing.T) {
 
 func TestTheKeyOfResumeTokensIsSecretAndNeverChanges(t *testing.T) {
 	t.Parallel()
-	p, admin, _, _ := startAt(t, level.Newest)
+	p, admin := startProtected(t)
 	editAccess(t, admin, addTenant)
 	key := string(p.leading().policy.Load().Record().WatchKey)
 	editAccess(t, admin, func(next *pdpb.AccessPolicy) error {
@@ -131,7 +129,7 @@ func TestTheKeyOfResumeTokensIsSecretAndNeverChanges(t *testing.T) {
 
 func TestANamespaceEndsOnlyByItsRemoval(t *testing.T) {
 	t.Parallel()
-	_, admin, _, _ := startAt(t, level.Newest)
+	_, admin := startProtected(t)
 	editAccess(t, admin, addTenant)
 	editAccess(t, admin, func(p *pdpb.AccessPolicy) error {
 		p.Namespaces[1].Removing = true
@@ -156,7 +154,11 @@ func TestANamespaceEndsOnlyByItsRemoval(t *testing.T) {
 
 func TestAnUpgradedClusterGetsNamespacesWhenTheirPrefixesAreFree(t *testing.T) {
 	t.Parallel()
-	p, admin, store, stopStore := startAt(t, level.Collections)
+	c := stopAt(t, level.First)
+	c.put("/miruvor/access", `{"users":[{"name":"admin","roles":["admin"]}]}`)
+	p := c.start(noWait)
+	waittest.UntilNil(t, "a store is served", func() error { return heartbeat(t, p, c.stores[0]) })
+	admin := open(t, p.Addr())
 	refusedWith := func(text string) func() bool {
 		return func() bool {
 			_, err := admin.EditAccess(slowCall(t), addTenant)
@@ -166,11 +168,6 @@ func TestAnUpgradedClusterGetsNamespacesWhenTheirPrefixesAreFree(t *testing.T) {
 			return strings.Contains(err.Error(), text)
 		}
 	}
-	waittest.Until(t, "the level is named", refusedWith("feature level 8"))
-	stopStore()
-	store.identity.NewestLevel = uint32(level.Newest)
-	store.restart()
-	waittest.UntilNil(t, "the level is raised", func() error { return admin.Placement().RaiseLevel(slowCall(t)) })
 	waittest.Until(t, "a router is asked for", refusedWith("no router has checked"))
 
 	var free atomic.Bool

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
@@ -87,7 +88,7 @@ func TestADriverThatLacksABootDoesNotEndItsStore(t *testing.T) {
 	t.Parallel()
 	p := startOn(t, member.Client(t), Config{InitialStores: 2})
 	waitReady(t, p)
-	identity := &pdpb.RegisterRequest{DirectoryId: "x", Boot: 1, Addr: "x:7600"}
+	identity := &pdpb.RegisterRequest{DirectoryId: "x", Boot: 1, Addr: "x:7600", NewestLevel: uint32(level.Newest)}
 	admitted, err := open(t, p.Addr()).Register(slowCall(t), identity)
 	if err != nil {
 		t.Fatal(err)
@@ -123,7 +124,7 @@ func TestADriverAtANewAddressWithholdsTheRecordedStores(t *testing.T) {
 	expect := func(directory, addr string, boot uint64, stores int, ownBackup bool) {
 		t.Helper()
 		c := open(t, p.Addr())
-		resp, err := c.Register(slowCall(t), &pdpb.RegisterRequest{Store: ids[directory], DirectoryId: directory, Boot: boot, Addr: addr})
+		resp, err := c.Register(slowCall(t), &pdpb.RegisterRequest{Store: ids[directory], DirectoryId: directory, Boot: boot, Addr: addr, NewestLevel: uint32(level.Newest)})
 		ids[directory] = resp.GetStore()
 		found, _ := c.Discover(slowCall(t))
 		if len(resp.GetStores()) != stores || (found.GetBackupId() != 0) != ownBackup {

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
@@ -42,6 +41,8 @@ type storeCopies struct {
 	// The value says whether this counts as evidence that etcd is up to date. An empty copy normally does not. Each
 	// store is checked only once, because its later updates all come from this driver.
 	checked map[uint64]bool
+	// uncopied is true while the stores may never have got a copy (meta.Term.Uncopied).
+	uncopied bool
 }
 
 func (c *storeCopies) load(ctx context.Context, from *meta.Term) (err error) {
@@ -51,6 +52,37 @@ func (c *storeCopies) load(ctx context.Context, from *meta.Term) (err error) {
 	c.saved, c.checked = map[*copyFeed]uint64{}, map[uint64]bool{}
 	c.outdated, err = from.Outdated(ctx)
 	return err
+}
+
+// markCopied ends the time in which an empty copy counts as evidence, once a later leader can do without that.
+func (c *coordinator) markCopied(ctx context.Context) error {
+	if !c.copies.firstCopiesSaved(c.term) {
+		return nil
+	}
+	if err := c.metaTerm.MarkCopied(ctx); err != nil {
+		return err
+	}
+	c.copies.mu.Lock()
+	defer c.copies.mu.Unlock()
+	c.copies.uncopied = false
+	return nil
+}
+
+// firstCopiesSaved reports whether the stores were awaiting their first copies, and enough of them have one now.
+func (c *storeCopies) firstCopiesSaved(t *term) (enough bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.uncopied {
+		return false
+	}
+	holders := map[uint64]bool{}
+	for f, version := range c.saved {
+		if version != 0 {
+			holders[f.store.Store] = true
+		}
+	}
+	t.withView(func(v *cluster.View) { enough = v.Vouched(holders, true) })
+	return enough
 }
 
 // checkCurrent refuses the call of a store or router if this driver's etcd records are outdated. That store or router
@@ -157,10 +189,10 @@ func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 	t := f.term
 	t.withView(func(v *cluster.View) {
 		// Decide whether this store counts as evidence that etcd is up to date. Normally it needs a non-empty backup
-		// copy of etcd's records. Releases up to 0.4 make no such copies. So no copy is required if the store's
-		// release or the cluster's feature level is from that time.
+		// copy of etcd's records. Releases up to 0.4 make no such copies, so none is required just after an upgrade
+		// from one of them.
 		if !checked {
-			c.checked[f.store.Store] = saved == nil || saved.Version != 0 || v.Level() <= level.Namespaces
+			c.checked[f.store.Store] = saved == nil || saved.Version != 0 || c.uncopied
 		}
 		if c.vouched.Load() == nil && v.Vouched(c.checked, !t.policy.Load().Enabled()) {
 			c.vouched.Store(new(time.Now()))

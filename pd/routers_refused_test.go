@@ -13,7 +13,6 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
-	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -34,7 +33,7 @@ func refusalOf(t *testing.T, admin *client.Client, addr string) string {
 
 func TestBothStreamsRefuseAnOldRouterAndHealthNamesIt(t *testing.T) {
 	t.Parallel()
-	p, admin, _, _ := startAt(t, level.Newest)
+	p, admin := startProtected(t)
 	driver := stub(t, p.Addr())
 	from := func(addr string) context.Context {
 		return client.Caller{Member: "router at " + addr}.Outgoing(slowCall(t))
@@ -69,23 +68,6 @@ func TestBothStreamsRefuseAnOldRouterAndHealthNamesIt(t *testing.T) {
 	}
 }
 
-// An old router can attach between the decision to raise the level and the write.
-func TestAnAttachedRouterIsRefusedOnceItIsTooOld(t *testing.T) {
-	t.Parallel()
-	p, _, _, _ := startAt(t, level.Pruning-1)
-	stream, _ := stub(t, p.Addr()).AttachRouter(slowCall(t))
-	report := func() error {
-		_ = stream.Send(&pdpb.RouterReport{GrpcAddr: "r:1", NewestLevel: uint32(level.Pruning - 1)})
-		_, err := stream.Recv()
-		return err
-	}
-	if err := report(); err != nil {
-		t.Fatal(err)
-	}
-	p.leading().withView(func(v *cluster.View) { v.SetLevel(level.Pruning) })
-	wantError(t, report(), "too old to run scripts")
-}
-
 func TestAnUntrustedRouterIsNamedAndToldWhy(t *testing.T) {
 	t.Parallel()
 	ca, config := tlstest.NewAuthority(t), protected(t)
@@ -115,7 +97,7 @@ func TestAnUntrustedRouterIsNamedAndToldWhy(t *testing.T) {
 // A call that an older follower has forwarded passes the check of certificates, but is not trusted.
 func TestARouterThatMayNotHaveTheUsersIsNamed(t *testing.T) {
 	t.Parallel()
-	p, admin, _, _ := startAt(t, level.Newest)
+	p, admin := startProtected(t)
 	ctx := metadata.AppendToOutgoingContext(client.Caller{Member: "router at r:1"}.Outgoing(slowCall(t)), client.ForwardedByKey, "c")
 	stream, _ := stub(t, p.Addr()).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{})
 	_, err := stream.Recv()

@@ -51,6 +51,8 @@ type Server struct {
 
 	// term holds the state that only the leading driver has. It is nil while this driver does not lead.
 	term atomic.Pointer[term]
+	// floor is set while this driver is elected, and has yet to raise the cluster to level.Oldest and begin its term.
+	floor atomic.Pointer[floorWatch]
 	// campaignErr is the error of this server's last attempt to lead, or nil if that attempt succeeded.
 	campaignErr atomic.Pointer[error]
 	// election is the state of the drivers' election as last read from etcd. It is nil until the first read.
@@ -126,7 +128,8 @@ func (s *Server) Addr() string { return s.config.AdvertiseAddr }
 // MetricsAddr returns the address that serves /metrics, /readyz and the other diagnostic pages.
 func (s *Server) MetricsAddr() string { return s.telemetry.Addr() }
 
-// Run serves until ctx ends, and then stops within 5 s. It returns earlier if etcd fails permanently.
+// Run serves until ctx ends, and then stops within 5 s. It returns earlier if etcd fails permanently, or if the
+// cluster still runs a release below the floor.
 func (s *Server) Run(ctx context.Context) error {
 	s.share, s.flags, s.started = memory.ShareFrom(ctx), flagconfig.SettingsFrom(ctx), time.Now()
 	// Start the gRPC and metrics servers before etcd. With an empty data directory, etcd may wait a long time for its
@@ -216,6 +219,8 @@ func (s *Server) ready() error {
 		return fmt.Errorf("this placement driver cannot lead, and no other does: %w", *campaignErr)
 	case e.Leader.Addr == "":
 		return errors.New("no placement driver leads at the moment")
+	case s.floor.Load() != nil:
+		return nil // the raise needs a store, and deployments start stores only once a driver is ready
 	case e.Leader.Addr == s.Addr() && s.term.Load() == nil:
 		return errors.New("this placement driver was elected and is loading its records from etcd")
 	}

@@ -39,8 +39,8 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 	gate := untrusted.NewGate(untrusted.Config{Trust: s.trust})
 	g := grpc.NewServer(
 		grpc.Creds(creds),
-		grpc.ChainUnaryInterceptor(s.internalUnary, s.forward.unary, s.checkUnary, s.authorizeUnary),
-		grpc.ChainStreamInterceptor(gate.InterceptStream, s.internalStream, s.forward.stream, s.checkStream, s.authorizeStream),
+		grpc.ChainUnaryInterceptor(s.internalUnary, s.forward.unary, s.floorUnary, s.checkUnary, s.authorizeUnary),
+		grpc.ChainStreamInterceptor(gate.InterceptStream, s.internalStream, s.forward.stream, s.floorStream, s.checkStream, s.authorizeStream),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxSendMsgSize(maxMessageBytes),
 		grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),

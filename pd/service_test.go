@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -23,7 +24,7 @@ func TestAStoreFromAnotherClusterIsRefused(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{})
 	c := open(t, p.Addr())
 	c.Bind(0xbad)
-	_, err := c.Register(t.Context(), &pdpb.RegisterRequest{Cluster: 0xbad, Store: 1, DirectoryId: "x", Boot: 1, Nonce: 1, Addr: "x:1"})
+	_, err := c.Register(t.Context(), &pdpb.RegisterRequest{Cluster: 0xbad, Store: 1, DirectoryId: "x", Boot: 1, Nonce: 1, Addr: "x:1", NewestLevel: uint32(level.Newest)})
 	if !client.Refused(err) {
 		t.Fatalf("not refused: %v", err)
 	}
@@ -39,7 +40,7 @@ func TestAHeartbeatWithoutRegistrationIsRefused(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{})
 	c := open(t, p.Addr())
 	err := c.Heartbeat(t.Context(), client.Heartbeat{
-		Identity: &pdpb.RegisterRequest{Store: 4, DirectoryId: "x", Boot: 1},
+		Identity: &pdpb.RegisterRequest{Store: 4, DirectoryId: "x", Boot: 1, NewestLevel: uint32(level.Newest)},
 		Report:   func(bool) *pdpb.StoreReport { return &pdpb.StoreReport{} },
 		Obey:     func(*pdpb.Orders) {},
 	})
@@ -83,7 +84,7 @@ func TestPeersLearnOfAStoreThatRetriedRegistration(t *testing.T) {
 	}
 	known("a")
 	register := func(directory string) error {
-		_, err := p.term.Load().register(t.Context(), &pdpb.RegisterRequest{DirectoryId: directory, Boot: 1, Nonce: 1, Addr: directory + ":7600"})
+		_, err := p.term.Load().register(t.Context(), &pdpb.RegisterRequest{DirectoryId: directory, Boot: 1, Nonce: 1, Addr: directory + ":7600", NewestLevel: uint32(level.Newest)})
 		return err
 	}
 	forgetful.mu.Lock()
@@ -103,7 +104,7 @@ func TestPeersLearnOfAStoreThatRetriedRegistration(t *testing.T) {
 // watcher collects updates of routes.
 func watch(t *testing.T, addr string, from *pdpb.RouteVersion) func() *pdpb.RouteUpdate {
 	t.Helper()
-	stream, err := stub(t, addr).WatchRoutes(t.Context(), &pdpb.WatchRoutesRequest{From: from})
+	stream, err := stub(t, addr).WatchRoutes(t.Context(), &pdpb.WatchRoutesRequest{From: from, NewestLevel: uint32(level.Newest), KnowsNamespaces: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,7 +169,9 @@ func TestRoutersAreListedWhileTheyAreAttached(t *testing.T) {
 	router := open(t, b.Addr()) // it knows only the one that does not lead
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- router.AttachRouter(ctx, &pdpb.RouterReport{GrpcAddr: "r:7400"}) }()
+	go func() {
+		ended <- router.AttachRouter(ctx, &pdpb.RouterReport{GrpcAddr: "r:7400", NewestLevel: uint32(level.Newest)})
+	}()
 
 	for _, p := range []*process{a, b} {
 		waittest.UntilNil(t, p.config.Name+" lists router and drivers", func() error {

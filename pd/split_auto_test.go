@@ -1,32 +1,24 @@
 package pd
 
 import (
-	"strings"
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/miruvor/miruvor/internal/testutil/waittest"
-	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-func TestAutomaticSplitsNeedAConfirmation(t *testing.T) {
+func TestAutomaticSplitsAreOnByDefaultAndNeedNoConfirmation(t *testing.T) {
 	t.Parallel()
 	c := open(t, startOn(t, member.Client(t), Config{}).Addr()).Placement()
-	waittest.UntilNil(t, "off needs none", func() error {
-		_, err := c.ChangeSetting(t.Context(), &pdpb.SetConfigRequest{Name: "split.auto", Value: "off"})
-		return err
-	})
-	on := &pdpb.SetConfigRequest{Name: "split.auto", Value: "on"}
-	if _, err := c.ChangeSetting(slowCall(t), on); !client.Refused(err) || !strings.Contains(err.Error(), "MSETNX") {
-		t.Errorf("without a confirmation: %v", err)
-	}
-	on.Confirmed = true
-	if got, err := c.ChangeSetting(slowCall(t), on); err != nil || got.Statement[0] != "split.auto is now on (was off)" {
-		t.Errorf("with one: %v, %v", got, err)
+	for _, change := range [][2]string{{"off", "on"}, {"on", "off"}} {
+		got, err := c.ChangeSetting(slowCall(t), &pdpb.SetConfigRequest{Name: "split.auto", Value: change[0]})
+		if err != nil || got.Statement[0] != fmt.Sprintf("split.auto is now %s (was %s)", change[0], change[1]) {
+			t.Errorf("got %v, %v", got, err)
+		}
 	}
 }
 

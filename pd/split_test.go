@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -57,7 +56,6 @@ func TestASplitIsAnOperationThatSurvivesAFailoverAndCanBeCancelled(t *testing.T)
 	drivers := []string{a.Addr(), b.Addr()}
 	for i := range 3 {
 		s := newFakeStore(t, drivers, fmt.Sprint("dir-", i)) // it ignores the split, which stays at its first step
-		s.identity.NewestLevel = uint32(level.Watch)         // below transactions, a split needs a confirmation
 		s.run()
 	}
 	c := open(t, drivers...)
@@ -71,11 +69,8 @@ func TestASplitIsAnOperationThatSurvivesAFailoverAndCanBeCancelled(t *testing.T)
 
 	waittest.Until(t, "a dry run succeeds", func() bool {
 		dry, err := split(slowCall(t), &pdpb.SplitShardRequest{Shard: 1, DryRun: true})
-		return err == nil && dry.Operator.Number == 0 && strings.Contains(dry.Consequence, "CROSS_SHARD")
+		return err == nil && dry.Operator.Number == 0
 	})
-	if _, err := split(slowCall(t), &pdpb.SplitShardRequest{Shard: 1}); !strings.Contains(fmt.Sprint(err), "needs a confirmation") {
-		t.Fatalf("without a confirmation: %v", err)
-	}
 	var op *pdpb.Operator
 	for range 2 {
 		resp, err := split(slowCall(t), &pdpb.SplitShardRequest{Shard: 1, Confirmed: true, Nonce: 5})

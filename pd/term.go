@@ -91,6 +91,9 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 	if err != nil {
 		return nil, err
 	}
+	if err := s.awaitFloor(ctx, metaTerm, c.ID); err != nil {
+		return nil, err
+	}
 	policy, err := metaTerm.ReadAccess(ctx)
 	if err != nil {
 		return nil, err
@@ -109,6 +112,12 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 		view:      cluster.New(c.ID, c.Settings, metaTerm.Number(), time.Now()),
 	}
 	if err := t.copies.load(ctx, metaTerm); err != nil {
+		return nil, err
+	}
+	if err := t.raiseToFloor(ctx); err != nil {
+		return nil, err
+	}
+	if t.copies.uncopied, err = metaTerm.Uncopied(ctx); err != nil {
 		return nil, err
 	}
 	if t.relocation, err = s.recordRelocation(ctx, metaTerm); err != nil {

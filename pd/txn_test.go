@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -15,7 +14,6 @@ import (
 func startNewest(t *testing.T) (client.Placement, *fakeStore) {
 	addr := startOn(t, member.Client(t), Config{Shards: 1, InitialStores: 1}).Addr()
 	s := newFakeStore(t, []string{addr}, "dir")
-	s.identity.NewestLevel = uint32(level.Newest)
 	s.run()
 	c := open(t, addr)
 	waitRunning(t, c, 1)

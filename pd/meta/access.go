@@ -55,15 +55,15 @@ type FirstAccess func() (*pdpb.AccessPolicy, error)
 // writes returns the etcd operations that store a new cluster's feature level and access policy. The caller commits
 // them in the transaction that creates the cluster, so that the cluster never exists without its policy.
 func (first FirstAccess) writes() ([]clientv3.Op, error) {
+	// The level rises further once the driver knows which releases the initial stores run (L14).
+	format := clientv3.OpPut(formatKey, encodeNumber(uint64(level.Oldest)))
 	if first == nil {
-		// Start the cluster at the lowest feature level, since it has no access policy that would need a higher one.
-		// The level rises once the driver knows which releases the initial stores run (L14).
-		return []clientv3.Op{clientv3.OpPut(formatKey, encodeNumber(uint64(level.First)))}, nil
+		return []clientv3.Op{format}, nil
 	}
 	policy, err := first()
 	if err != nil {
 		return nil, err
 	}
 	put, err := putAccess(policy)
-	return []clientv3.Op{put, clientv3.OpPut(formatKey, encodeNumber(uint64(AccessLevel)))}, err
+	return []clientv3.Op{put, format}, err
 }

@@ -19,6 +19,8 @@ type Candidate struct {
 	Addr string `json:"addr"`
 	// Newest is the highest feature level that the driver supports. Zero means level 1.
 	Newest level.Level `json:"newest_level,omitempty"`
+	// Oldest is the floor of the driver's release. It is zero in releases without one.
+	Oldest level.Level `json:"oldest_level,omitempty"`
 	// KnowsStorageQuotas is false if the driver's release cannot read an access policy that has a storage quota.
 	KnowsStorageQuotas bool `json:"knows_storage_quotas,omitempty"`
 	// Flags holds those command-line flags of the driver that apply only to a new cluster.
@@ -115,9 +117,9 @@ func campaign(ctx context.Context, session *concurrency.Session, self Candidate)
 // The driver recognises its own leases by name and address. If it used the name alone, two drivers with the same name
 // would keep revoking each other's leases.
 func removePredecessors(ctx context.Context, etcd *clientv3.Client, self Candidate) error {
-	resp, err := etcd.Get(ctx, electionPrefix+"/", clientv3.WithPrefix())
+	resp, err := readElection(ctx, etcd)
 	if err != nil {
-		return fmt.Errorf("read the election from etcd: %w", err)
+		return err
 	}
 	for _, kv := range resp.Kvs {
 		var c Candidate
@@ -147,10 +149,9 @@ func Follow(ctx context.Context, etcd *clientv3.Client, publish func(Election)) 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for {
-		resp, err := etcd.Get(ctx, electionPrefix+"/", clientv3.WithPrefix(),
-			clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
+		resp, err := readElection(ctx, etcd)
 		if err != nil {
-			return fmt.Errorf("read the election from etcd: %w", err)
+			return err
 		}
 		now, err := decodeElection(resp)
 		if err != nil {
@@ -165,12 +166,21 @@ func Follow(ctx context.Context, etcd *clientv3.Client, publish func(Election)) 
 
 // IsCandidate reports whether a driver of this name takes part in the election.
 func IsCandidate(ctx context.Context, etcd *clientv3.Client, name string) (bool, error) {
-	resp, err := etcd.Get(ctx, electionPrefix+"/", clientv3.WithPrefix())
+	resp, err := readElection(ctx, etcd)
 	if err != nil {
-		return false, fmt.Errorf("read the election from etcd: %w", err)
+		return false, err
 	}
 	e, err := decodeElection(resp)
 	return e.Has(name), err
+}
+
+// readElection returns the candidacies, the oldest first.
+func readElection(ctx context.Context, etcd *clientv3.Client) (*clientv3.GetResponse, error) {
+	resp, err := etcd.Get(ctx, electionPrefix+"/", clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
+	if err != nil {
+		return nil, fmt.Errorf("read the election from etcd: %w", err)
+	}
+	return resp, nil
 }
 
 func decodeElection(resp *clientv3.GetResponse) (Election, error) {

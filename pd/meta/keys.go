@@ -66,6 +66,8 @@ const (
 	callsKey = electionPrefix + "-calls"
 	// eventPrefix begins the key of each recent event. The stores' copies must not have these keys, which get deleted.
 	eventPrefix = electionPrefix + "-events/"
+	// uncopiedKey exists while the stores of a raised cluster await their first copies. It gets deleted too.
+	uncopiedKey = electionPrefix + "-uncopied"
 	// relocationKey records the last change of the drivers' addresses.
 	relocationKey = root + "relocation"
 )

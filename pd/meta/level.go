@@ -27,7 +27,11 @@ func (t *Term) RaiseLevel(ctx context.Context, to level.Level) error {
 	if err != nil || level.Of(n.value) >= to {
 		return err
 	}
-	_, err = t.commit(ctx, []clientv3.Cmp{n.unchanged()}, []clientv3.Op{n.put(uint64(to))})
+	writes := []clientv3.Op{n.put(uint64(to))}
+	if n.revision != 0 && level.Of(n.value) <= lastUncopiedLevel {
+		writes = append(writes, clientv3.OpPut(uncopiedKey, "true"))
+	}
+	_, err = t.commit(ctx, []clientv3.Cmp{n.unchanged()}, writes)
 	return err
 }
 

@@ -56,3 +56,9 @@ const (
 	// older call is treated as a new call.
 	maxCallTargets = 64
 )
+
+// Timing for telling a running driver from a killed one (floor.go).
+const (
+	// leaseCheckInterval is well below the third of its length after which a driver renews its lease.
+	leaseCheckInterval = 100 * time.Millisecond
+)

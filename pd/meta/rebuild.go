@@ -102,3 +102,16 @@ func (t *Term) Outdated(ctx context.Context) (outdated bool, err error) {
 	err = t.readJSON(ctx, outdatedKey, &outdated)
 	return outdated, err
 }
+
+// lastUncopiedLevel is the newest level of the releases up to 0.4, whose stores have no copies of the records.
+const lastUncopiedLevel = 8
+
+// Uncopied reports whether the cluster was raised from a level at which its stores may have had no copies of the
+// records, and MarkCopied has not been called since.
+func (t *Term) Uncopied(ctx context.Context) (uncopied bool, err error) {
+	err = t.readJSON(ctx, uncopiedKey, &uncopied)
+	return uncopied, err
+}
+
+// MarkCopied records that the stores have got copies of the records.
+func (t *Term) MarkCopied(ctx context.Context) error { return t.deletePrefix(ctx, uncopiedKey) }

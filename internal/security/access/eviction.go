@@ -41,22 +41,6 @@ func HasCache(record *pdpb.AccessPolicy) bool {
 	return slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return Evicts(n.Quota) })
 }
 
-// KeepEviction copies each namespace's eviction setting from the stored access policy into the new policy. Use it if
-// the new policy comes from an older release, which does not know that setting.
-//
-// Eviction needs a limit on keys or bytes. So nothing is copied for a namespace whose new quota has no such limit.
-func KeepEviction(next, stored *pdpb.AccessPolicy) {
-	for _, n := range next.Namespaces {
-		// If the new quota has lost its eviction setting, restore it from the stored policy.
-		//
-		// The two policies may share the record n, which other goroutines may be reading. That causes no data race:
-		// the condition is true only if the quotas differ, and so never for a shared record.
-		if old := Find(stored.Namespaces, n.Name).GetQuota(); Evicts(old) && !Evicts(n.Quota) && limitsData(n.Quota) {
-			n.Quota.Eviction = old.Eviction
-		}
-	}
-}
-
 func limitsData(q *pdpb.Quota) bool { return q.GetStorageBytes() > 0 || q.GetKeys() > 0 }
 
 func validateEviction(record *pdpb.AccessPolicy) error {

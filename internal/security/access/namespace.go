@@ -42,25 +42,6 @@ func Members(record *pdpb.AccessPolicy, namespace string) (users, tokens []strin
 	return users, tokens
 }
 
-// KeepNamespaces repairs a new access policy from a client that is too old to know namespaces. Such a client may drop
-// their fields. KeepNamespaces copies them back from the stored policy: the list of namespaces, and the namespace of
-// each user and token.
-func KeepNamespaces(next, stored *pdpb.AccessPolicy) {
-	next.Namespaces = stored.Namespaces
-	for _, u := range next.Users {
-		old := Find(stored.Users, u.Name)
-		if old == nil {
-			continue
-		}
-		u.Namespace = old.Namespace
-		for _, s := range u.Tokens {
-			if i := slices.IndexFunc(old.Tokens, func(o *pdpb.Secret) bool { return o.Id == s.Id }); i >= 0 {
-				s.Namespace = old.Tokens[i].Namespace
-			}
-		}
-	}
-}
-
 // ValidateChange returns an error if a new policy changes the stored namespaces in a way that is not allowed. A
 // namespace must be marked as Removing before its record is deleted, so that no namespace disappears while its keys
 // remain.
