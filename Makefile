@@ -72,6 +72,8 @@ DEBIAN_ROOT ?= .cache/bookworm
 RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c 30b5da0fe72db6fc69d86b43220f2826bd91c82c e6c42c6090307ee53cdda4a1b1d8b4ce30877e48 545e38ff431f6228f764f972fdd02626fa9b5a9a 0e64c53f1aab5b921d824097c9d5f3de90ffcac3 e8b9238f3313d4104adbde77426aa0ac74a35514 1528fa318c3d93f8dca544f12710f09ecb71eb27
 # The one release whose interfaces hold, and whose processes work beside those of this commit.
 LAST_RELEASE := $(lastword $(RELEASED))
+# The last release that does not support level.Oldest.
+BELOW_FLOOR := e8b9238f3313d4104adbde77426aa0ac74a35514
 # The commit that `make two-releases` upgrades from, and the tests that it runs.
 BEFORE   ?= $(LAST_RELEASE)
 UPGRADES ?= TwoReleases
@@ -277,7 +279,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed te
 	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/testgate
 
 ##@ Test
-.PHONY: test test-all flakes test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios s3-outage memory-limit grow queue-faults queue-backlog queue-bursts applications spread-applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
+.PHONY: test test-all flakes test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios s3-outage memory-limit grow queue-faults queue-backlog queue-bursts applications spread-applications ssh-test two-releases two-releases-short below-floor dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
 
 test: deps ## The quick check: every package's tests but the slow ones, simulator seeds, and one real cluster.
 	@$(BUILD_PLAYGROUND)
@@ -394,6 +396,10 @@ two-releases-short: ## The same in one order; skipped if the checkout lacks that
 	@if git cat-file -e '$(BEFORE)^{commit}' 2>/dev/null; then \
 		$(MAKE) two-releases BEFORE=$(BEFORE) UPGRADES='$(UPGRADES)'; \
 	else echo "two-releases: SKIPPED: this checkout lacks $(BEFORE), so upgrades from it are NOT tested. Run git fetch --unshallow." >&2; fi
+
+below-floor: build ## Start new processes in a cluster of the release BELOW_FLOOR, and upgrade it after power cuts; needs FUSE.
+	older=$$(scripts/build-commit $(BELOW_FLOOR)) && MIRUVOR_BIN_BELOW_FLOOR="$$older" MIRUVOR_BIN="$(CURDIR)/bin" \
+		$(GOTEST) $(SHORT) -count=1 -v -timeout 1h -run BelowTheFloor ./tools/lab/e2e
 
 dist-test: dist build word-list ## Restart each process of the tarball with 300 MB in each store, then run four faults of miruchaos on it.
 	E2E_RESTART_MB=300 E2E_RESTART_ROUNDS=1 scripts/with-package tar $(RUN_RESTARTS)

@@ -233,55 +233,19 @@ func checkOneMoment(t *testing.T, records map[string]client.Record, atLeast int6
 	}
 }
 
-// During an upgrade from a release without cuts, a backup says that it is of no moment, until routers and
-// stores are all new. From a release with cuts, it is of one moment throughout.
+// During an upgrade, a backup is of one moment throughout.
 func TestTwoReleasesAndACut(t *testing.T) {
-	t.Run("backup", func(t *testing.T) {
-		oldBin := os.Getenv("MIRUVOR_BIN_BEFORE")
-		if oldBin == "" {
-			t.Skip("needs the binaries of a release: make two-releases")
-		}
-		c := planCluster(t, 1, 2, fewReplicas)
-		for _, p := range c.all() {
-			p.install(oldBin)
-		}
-		c.beginAsOldRelease()
-		c.ctl("kv", "put", "key", "value")
-		oldHasCuts := hasCuts(t, oldBin)
-		for _, stage := range []struct {
-			old     *process
-			warning string
-		}{{c.router, "the router is too old"}, {c.stores[0], "store 1 is too old"}} {
-			if oldHasCuts {
-				c.ctl("backup", "create", "--cut=require", filepath.Join(t.TempDir(), "b"))
-			} else {
-				c.backsUpWithoutACut(stage.warning)
-			}
-			stage.old.stop()
-			stage.old.install(built(t, ""))
-			stage.old.start()
-			c.awaitHealthy()
-		}
+	c, oldBin := planCluster(t, 1, 2, fewReplicas), releasedBin(t)
+	for _, p := range c.all() {
+		p.install(oldBin)
+	}
+	c.begin()
+	c.ctl("kv", "put", "key", "value")
+	for _, p := range []*process{c.router, c.stores[0], c.pd} {
 		c.ctl("backup", "create", "--cut=require", filepath.Join(t.TempDir(), "b"))
-	})
-}
-
-// hasCuts reports whether the release in the directory bin can make a backup of one moment.
-func hasCuts(t *testing.T, bin string) bool {
-	t.Helper()
-	help, err := exec.CommandContext(t.Context(), filepath.Join(bin, "miructl"), "backup", "create", "--help").CombinedOutput()
-	if err != nil {
-		t.Fatalf("the help of the old miructl: %v: %s", err, help)
+		p.stop()
+		p.install(built(t, ""))
+		p.start()
+		c.awaitHealthy()
 	}
-	return strings.Contains(string(help), "--cut")
-}
-
-// backsUpWithoutACut checks that a backup of the cluster's one key is incomplete with --cut=auto, and otherwise fails.
-func (c *cluster) backsUpWithoutACut(warning string) {
-	c.t.Helper()
-	got := miructl(c.t, "", c.router.addr, "backup", "create", "--cut=auto", filepath.Join(c.t.TempDir(), "b"))
-	if got.code != 7 || !strings.Contains(got.out, "1 key") || !strings.Contains(got.out, "not one moment") || !strings.Contains(got.err, warning) {
-		c.t.Errorf("want the warning %q: %+v", warning, got)
-	}
-	c.refuses(3, warning, "backup", "create", filepath.Join(c.t.TempDir(), "b"))
 }

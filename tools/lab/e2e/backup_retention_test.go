@@ -2,8 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -15,14 +13,7 @@ func TestEndToEndASpareKeepsTheRetentionOfItsLocation(t *testing.T) {
 }
 
 func TestTwoReleasesKeepTheRetentionOfALocation(t *testing.T) {
-	bin := os.Getenv("MIRUVOR_BIN_BEFORE")
-	if bin == "" {
-		t.Skip("needs the binaries of an earlier commit: make two-releases")
-	}
-	if help, _ := exec.Command(bin+"/miructl", "backup", "follow", "--help").Output(); !strings.Contains(string(help), "--keep") {
-		t.Skip("that release has no continuous backup")
-	}
-	expectRetentionToOutlastItsProcess(t, bin)
+	expectRetentionToOutlastItsProcess(t, releasedBin(t))
 }
 
 // expectRetentionToOutlastItsProcess begins a backup with the miructl in a directory.

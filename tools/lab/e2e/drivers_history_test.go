@@ -11,10 +11,7 @@ import (
 )
 
 func TestTwoReleasesLeaveAnIntactDriverOfTheOldOneOut(t *testing.T) {
-	old := os.Getenv("MIRUVOR_BIN_BEFORE")
-	if old == "" {
-		t.Skip("needs the binaries of an earlier commit: make two-releases")
-	}
+	old := releasedBin(t)
 	c, drivers := planWithDrivers(t, 3)
 	for _, d := range drivers {
 		d.install(old)

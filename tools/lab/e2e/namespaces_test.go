@@ -2,8 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -101,25 +99,7 @@ func TestEndToEndReleasedDataStaysInDatabase0(t *testing.T) {
 			c := console{planWithLog(t, 4, "disk"), t.TempDir()}
 			stored := c.startStored(build)
 			database := func(db int) redis.Options { return redis.Options{Addr: c.router.redis, DB: db} }
-			expectRedis(t, database(1), "dbsize", "feature level 8")
-
-			hasEvents := c.featureLevel().Level >= 5
-			if hasEvents {
-				expectRedis(t, database(0), "config set notify-keyspace-events Ex", "OK") // routers keep it in memory
-			}
-			os.WriteFile(filepath.Join(c.dir, "events"), []byte(`{"keyspaceEvents": "Ex"}`), 0o600)
-			c.expect("auth import @events", 3, "feature level")
-			c.run("kv put __db:old mine")
-			c.raiseFeatureLevel()
-			expectRedis(t, database(1), "dbsize", `key "__db:old"`)
-			c.expect("namespace create shop", 3, `the key "__db:old"`)
-			expectRedis(t, database(0), "get __db:old", "mine")
-			c.run("kv del __db:old")
 			c.expect("namespace create shop", 0, "created")
-
-			if hasEvents {
-				expectRedis(t, database(0), "config get notify-keyspace-events", "xE")
-			}
 			expectRedis(t, database(0), "config set notify-keyspace-events Kg", "OK")
 			c.expect("auth export", 0, `"keyspaceEvents": "gK"`)
 

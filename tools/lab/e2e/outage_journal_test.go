@@ -83,16 +83,13 @@ func TestEndToEndARecoveryNeedsNeitherSnapshotsNorRoom(t *testing.T) {
 
 // Stores of both releases recover a shard together, and the old release replays logs that hold a journal.
 func TestTwoReleasesRecoverFromAPowerFailure(t *testing.T) {
-	oldBin, newBin := os.Getenv("MIRUVOR_BIN_BEFORE"), built(t, "")
-	if oldBin == "" {
-		t.Skip("needs the binaries of an earlier commit: make two-releases")
-	}
+	oldBin, newBin := releasedBin(t), built(t, "")
 	t.Parallel()
 	c := planCluster(t, 3, 1, fewReplicas)
 	for _, p := range c.all() {
 		p.install(oldBin)
 	}
-	c.beginAsOldRelease()
+	c.begin()
 	for i, next := range []struct{ leader, followers string }{{newBin, newBin}, {oldBin, newBin}, {newBin, oldBin}} {
 		leader := c.loseLogsAfterIncrements(10)
 		for _, s := range c.stores {

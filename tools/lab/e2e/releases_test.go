@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
 // upgradeOrders lists every order of a placement driver (p), a router (r) and
@@ -66,10 +64,8 @@ func TestTwoReleasesOfPlacementDrivers(t *testing.T) {
 		}
 		if release == u.newBin {
 			u.ctl("config", "set", "store.down-after", "47m")
-			u.ctl("config", "set", "level.raise-after", "2h")
 		}
 	}
-	// A setting that the old release does not know must not reset the others.
 	expectText(t, u.oldCtl("config", "get", "store.down-after"), "47m")
 	u.finish()
 }
@@ -81,9 +77,6 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	t.Parallel()
 	u := startWithOldRelease(planCluster(t, 3, 3))
 	u.ctl("halt") // only this test moves replicas
-	u.replace(u.newBin, u.router)
-	againstOldStores := u.setBits()
-	u.replace(u.oldBin, u.router)
 	u.join()
 	fourth := u.stores[3]
 	u.awaitReplicated()
@@ -96,7 +89,7 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	u.ctl("unhalt")
 
 	if before := u.featureLevel(); before.Level < before.Newest {
-		u.raiseAfterLastUpgrade(before, againstOldStores)
+		u.raiseAfterLastUpgrade()
 	} else {
 		t.Logf("both releases have feature level %d: there is nothing to raise", before.Level)
 		u.replace(u.newBin, fourth)
@@ -107,27 +100,43 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	u.restoreIntoOldRelease()
 }
 
+// The data of the first release has records in the oldest formats, which the last release has raised but not rewritten.
+func TestTwoReleasesOnDataOfTheFirstRelease(t *testing.T) {
+	t.Parallel()
+	u := &upgrade{cluster: planWithLog(t, 4, "disk"), oldBin: releasedBin(t), newBin: built(t, "")}
+	for _, p := range u.all() {
+		p.install(u.oldBin)
+	}
+	u.want = u.startStored(releases(t)[0] + "-disk")
+	for _, p := range []*process{u.stores[0], u.router} {
+		terminateAll(p)
+		p.expectRemedy(u.newBin)
+		u.startFrom(u.oldBin, p)
+	}
+	u.raiseFeatureLevel()
+	u.load = u.beginVerifiedLoad()
+	for _, release := range []string{u.newBin, u.oldBin, u.newBin} {
+		for _, p := range u.all() {
+			u.replace(release, p)
+		}
+		u.exercise()
+	}
+	u.raiseFeatureLevel()
+	u.awaitVerdict(0, "good replicas")
+	u.finish()
+}
+
 // raiseAfterLastUpgrade upgrades store 4, which is the last old process, and raises the feature level.
-// againstOldStores is what setBits returned before the stores were upgraded.
-func (u *upgrade) raiseAfterLastUpgrade(before levelReport, againstOldStores string) {
+func (u *upgrade) raiseAfterLastUpgrade() {
 	t, fourth := u.t, u.stores[3]
 	u.expectRaiseBlockedBy("store 4")
 	u.replace(u.newBin, fourth)
 	u.replace(u.oldBin, u.router)
 	u.expectRaiseBlockedBy("router")
 	u.replace(u.newBin, u.router)
-	if before.Level == 1 {
-		expectText(t, againstOldStores, "-ERR this store does not know the call; upgrade it", "\r\nac\r\n")
-		expectText(t, u.setBits(), "-ERR the request needs feature level 2", "is at level 1", "\r\nac\r\n")
-	}
-	if before.Level < 3 {
-		expectText(t, u.tryTxn(), "refused UNIMPLEMENTED: the request needs feature level 3")
-	}
 	u.show("cluster", "level")
 	u.raiseFeatureLevel()
 	u.awaitVerdict(0, "good replicas") // both releases have applied the same entries
-	expectText(t, u.tryTxn(), "<nil>")
-	expectText(t, u.setBits(), "+OK\r\n:0\r\n:1\r\n:2\r\n:1\r\n$2\r\nbc\r\n")
 	u.show("cluster", "level")
 	if after := u.featureLevel(); after.CanRollBack {
 		t.Errorf("a way back is reported after the raise: %+v", after)
@@ -154,10 +163,7 @@ type upgrade struct {
 
 func startWithOldRelease(c *cluster, otherDrivers ...*process) *upgrade {
 	c.t.Helper()
-	u := &upgrade{cluster: c, oldBin: os.Getenv("MIRUVOR_BIN_BEFORE"), newBin: built(c.t, "")}
-	if u.oldBin == "" {
-		c.t.Skip("needs the binaries of an earlier commit: make two-releases")
-	}
+	u := &upgrade{cluster: c, oldBin: releasedBin(c.t), newBin: built(c.t, "")}
 	for _, p := range append(c.all(), otherDrivers...) {
 		p.install(u.oldBin)
 	}
@@ -167,25 +173,21 @@ func startWithOldRelease(c *cluster, otherDrivers ...*process) *upgrade {
 	for _, d := range otherDrivers {
 		d.start()
 	}
-	c.beginAsOldRelease()
+	c.begin()
 	c.writeSamples("founded")
 	u.want = c.samples()
 	u.load = c.beginVerifiedLoad()
 	return u
 }
 
-// beginAsOldRelease starts stores that count the blocks reserved for root as used.
-// They may find a half-empty disk full, so the limit is raised as far as it goes.
-func (c *cluster) beginAsOldRelease() {
-	c.t.Helper()
-	c.startAll()
-	eventually(c.t, time.Minute, "the limit of disk use to be raised", func() error {
-		if got := miructl(c.t, "", c.pd.addr, "config", "set", "placement.disk-stop", "0.98"); got.code != 0 {
-			return errors.New(got.err)
-		}
-		return nil
-	})
-	c.awaitHealthy()
+// releasedBin returns the directory of the last release's binaries, and skips the test without them.
+func releasedBin(t *testing.T) string {
+	t.Helper()
+	bin := os.Getenv("MIRUVOR_BIN_BEFORE")
+	if bin == "" {
+		t.Skip("needs the binaries of the last release: make two-releases")
+	}
+	return bin
 }
 
 // install chooses the release for the next start.
@@ -245,20 +247,6 @@ func (u *upgrade) moveToFourthStore(id uint64) {
 	u.nothingLeftBehind()
 	u.expectSamples(u.want)
 	u.exercise()
-}
-
-// setBits pipelines SETBIT, which needs level 2, between writes of level 1, and
-// returns all answers. The value ends as "bc", or as "ac" if SETBIT is refused.
-func (u *upgrade) setBits() (answers string) {
-	u.t.Helper()
-	conn := redistest.Dial(u.t, u.router.redis)
-	defer conn.Close()
-	commands := []string{"set bits a", "setbit bits 6 1", "setbit bits 7 0", "append bits c", "setbit bits 1 1", "getdel bits"}
-	conn.Send(strings.Join(commands, "\r\n") + "\r\n")
-	for range commands {
-		answers += conn.Answer()
-	}
-	return answers
 }
 
 func (u *upgrade) expectRaiseBlockedBy(name string) {
@@ -337,7 +325,7 @@ func (u *upgrade) restoreIntoOldRelease() {
 	for _, p := range old.all() {
 		p.install(u.oldBin)
 	}
-	old.beginAsOldRelease()
+	old.begin()
 	output(u.t, filepath.Join(u.oldBin, "miructl"), "backup", "restore", backup, "--endpoints", old.router.addr)
 	old.expectRestored(u.want)
 }

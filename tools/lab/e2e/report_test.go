@@ -157,25 +157,6 @@ func TestEndToEndAnOpenClusterGivesProfilesOnlyToItsOwnMachine(t *testing.T) {
 	c.bugReport(c.router.addr, "", 0).expectPages(reportPages, c.all()...)
 }
 
-func TestTwoReleasesInAReport(t *testing.T) {
-	skipIfShort(t)
-	old := os.Getenv("MIRUVOR_BIN_BEFORE")
-	if old == "" {
-		t.Skip("needs the binaries of an earlier release: make two-releases")
-	}
-	c := console{planCluster(t, 1, 2), t.TempDir()}
-	for _, p := range c.all() {
-		p.install(old)
-	}
-	c.beginAsOldRelease()
-	if page, _ := get("http://" + c.router.metrics + "/flags"); strings.Contains(page.body, "default") {
-		t.Skip("that release serves all pages")
-	}
-	r := c.bugReport(c.router.addr, "--metrics-addrs="+c.pd.metrics, 7, "its release does not serve this")
-	r.expectPages(strings.Replace(reportPages, "flags.json", "", 1), c.router, c.stores[0], &process{addr: c.pd.metrics})
-	r.expectText("cluster/stores.json", c.stores[0].addr)
-}
-
 // bugReport holds the files of an archive by their names. Profiles are decompressed.
 type bugReport struct {
 	t     *testing.T

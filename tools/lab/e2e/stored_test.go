@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
@@ -17,8 +18,8 @@ import (
 // fewReplicas shortens the first start of a store, which creates column families ahead.
 const fewReplicas = "--max-replicas=12"
 
-// Data that earlier builds stored opens whole on every replica, takes writes,
-// and survives a restart, the raise of the feature level, a split and a crash.
+// Data that earlier builds stored rises to the floor without a command, and is whole on every replica. It takes writes,
+// and survives a restart, the raise to the newest level, a split and a crash.
 func TestEndToEndStoredDataOpens(t *testing.T) {
 	t.Parallel()
 	for _, build := range storedBuilds(t) {
@@ -32,14 +33,16 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			}
 			t.Parallel()
 			c := planWithLog(t, 4, raftLog)
-			want := c.startStored(build)
+			want, stored := c.startStored(build), storedLevel(t, build)
+			c.awaitLevel(max(stored, level.Oldest))
 			c.expectOnEveryReplica(want)
+			c.awaitVerdict(0, "good replicas")
 			expectText(t, c.ctl("config", "get", "store.down-after"), "47m")
 			expectText(t, c.ctl("cluster", "status"), "raft.log="+raftLog, "wal.sync=interval") // although the default is always
-			if c.featureLevel().Level >= 3 {
+			if stored >= 3 {
 				expectText(t, c.ctl("user", "ls"), "stored-user", "stored-role")
 			}
-			hasNamespace := c.featureLevel().Level >= 8
+			hasNamespace := stored >= 8
 			if hasNamespace {
 				expectText(t, c.ctl("namespace", "ls"), "stored-namespace")
 				c.inDatabase3("$5\r\nvalue\r\n", "get", "stored")
@@ -52,7 +55,6 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			c.expectSamples(want)
 
 			c.raiseFeatureLevel()
-			c.awaitVerdict(0, "good replicas")
 			c.split(c.shardList()[0].ID, 2*time.Minute)
 			c.writeLaterSamples("raised")
 			want = c.addSamples(want, "raised")
@@ -72,7 +74,7 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 	}
 }
 
-// storedNamespaceKey is written before the raise, so the shard of a released cluster has to count it afterwards.
+// storedNamespaceKey is the only key of its namespace.
 const storedNamespaceKey = "{__ns:stored-namespace__}3:counted"
 
 // expectCounters waits until the router knows the size of a namespace with one key, without a scan.
@@ -182,8 +184,8 @@ func TestEndToEndStoredDataCoversEveryFormatAndLevel(t *testing.T) {
 	needed = append(needed, c.formats(backup+"2")...)
 	slices.Sort(needed)
 	needed = slices.Compact(needed)
-	for level := range c.featureLevel().Newest {
-		needed = append(needed, fmt.Sprint("feature level ", level+1))
+	for below := range c.featureLevel().Newest {
+		needed = append(needed, fmt.Sprint("feature level ", below+1))
 	}
 	// Levels 4 and 5 came together, so no cluster stays at 4.
 	needed = slices.DeleteFunc(needed, func(format string) bool { return format == "feature level 4" })
@@ -220,8 +222,34 @@ func unpackStored(t *testing.T, build string) string {
 	return dir
 }
 
+// storedLevel returns the feature level at which a build has stored its data.
+func storedLevel(t *testing.T, build string) (stored level.Level) {
+	t.Helper()
+	for _, line := range readLines(t, filepath.Join(unpackStored(t, build), "formats.txt")) {
+		if _, err := fmt.Sscanf(line, "feature level %d", &stored); err == nil {
+			return stored
+		}
+	}
+	t.Fatalf("%s names no feature level", build)
+	return 0
+}
+
 // startStored starts all processes on the data of a stored build, and returns the records that they must have.
 func (c *cluster) startStored(build string) contents {
+	c.t.Helper()
+	want := c.installStored(build)
+	c.startAgain()
+	// From now on the stores must know their logs as their own.
+	for _, s := range c.stores {
+		s.spec.Args = slices.DeleteFunc(s.spec.Args, func(flag string) bool { return flag == useCopiedLog })
+	}
+	return want
+}
+
+const useCopiedLog = "--copied-raft-log=use"
+
+// installStored gives all processes the data of a stored build, and returns the records that they must have.
+func (c *cluster) installStored(build string) contents {
 	c.t.Helper()
 	dir := unpackStored(c.t, build)
 	output(c.t, "tar", "--extract", "--no-same-owner", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir))
@@ -229,16 +257,7 @@ func (c *cluster) startStored(build string) contents {
 	// such a log only if it is told to.
 	if strings.HasSuffix(build, "-disk") && knowsStateFormat(c.t, dir, 7) {
 		for _, s := range c.stores {
-			usual := s.spec.Args
-			s.spec.Args = append(slices.Clone(usual), "--copied-raft-log=use")
-			defer func() { s.spec.Args = usual }()
-		}
-	}
-	c.startAgain()
-	// A router that was killed before its cluster was stored had another address, and blocks a raise.
-	for _, blocker := range c.featureLevel().Blockers {
-		if _, addr, ok := strings.Cut(blocker, "forget-router "); ok && !strings.HasPrefix(addr, c.router.addr+"`") {
-			c.ctl("cluster", "forget-router", strings.TrimSuffix(addr, "`"))
+			s.spec.Args = append(s.spec.Args, useCopiedLog)
 		}
 	}
 	return storedRecords(c.t, dir)
@@ -304,21 +323,38 @@ func terminateAll(processes ...*process) {
 
 // levelReport is the output of miructl cluster level.
 type levelReport struct {
-	Level        int      `json:"level"`
-	Newest       int      `json:"newest_level"`
-	CanRollBack  bool     `json:"can_roll_back"`
-	Blockers     []string `json:"blockers"`
-	ShardsBehind int      `json:"shards_behind"`
+	Level        level.Level `json:"level"`
+	Newest       level.Level `json:"newest_level"`
+	CanRollBack  bool        `json:"can_roll_back"`
+	Blockers     []string    `json:"blockers"`
+	ShardsBehind int         `json:"shards_behind"`
 }
 
 func (c *cluster) featureLevel() (report levelReport) {
 	c.t.Helper()
-	// The binaries of level 1, which scripts/store-data can run, lack the verb.
-	if !strings.Contains(c.ctl("cluster", "--help"), "\n  level ") {
-		return levelReport{Level: 1, Newest: 1}
-	}
 	eventually(c.t, time.Minute, "the feature level", func() error { return c.queryJSON(&report, "cluster", "level") })
 	return report
+}
+
+// awaitLevel waits until the cluster and all its shards have a level, and fails if the cluster is above it.
+func (c *cluster) awaitLevel(want level.Level) {
+	c.t.Helper()
+	eventually(c.t, 2*time.Minute, fmt.Sprint("feature level ", want), func() error {
+		if report := c.featureLevel(); report.Level != want || report.ShardsBehind > 0 {
+			return fmt.Errorf("%+v", report)
+		}
+		return nil
+	})
+}
+
+// forgetStoredRouters removes the routers of a stored cluster from the roster. They had other addresses, and block a raise.
+func (c *cluster) forgetStoredRouters() {
+	c.t.Helper()
+	for _, blocker := range c.featureLevel().Blockers {
+		if _, addr, ok := strings.Cut(blocker, "forget-router "); ok && !strings.HasPrefix(addr, c.router.addr+"`") {
+			c.ctl("cluster", "forget-router", strings.TrimSuffix(addr, "`"))
+		}
+	}
 }
 
 // raiseFeatureLevel brings the cluster and all its shards to the newest level.
@@ -327,6 +363,7 @@ func (c *cluster) raiseFeatureLevel() {
 	eventually(c.t, 2*time.Minute, "the newest feature level", func() error {
 		switch report := c.featureLevel(); {
 		case report.Level < report.Newest:
+			c.forgetStoredRouters()
 			got := miructl(c.t, "", c.pd.addr, "cluster", "level", "raise")
 			c.t.Logf("$ miructl cluster level raise\n%s%s", got.out, got.err)
 			return fmt.Errorf("%+v", report)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -53,29 +54,18 @@ func storeData(t *testing.T, target, raftLog string) {
 		clocks = append(clocks, p.withWallClock())
 	}
 	c.begin()
-	if c.featureLevel().Level >= 11 {
-		c.storeTimeReset(clocks)
-	}
-	if strings.Contains(c.ctl("config", "get"), "wal.sync") { // leaves the records of a change, and the mode of earlier builds
-		c.ctl("config", "set", "wal.sync", "interval", "--yes")
-		c.ctl("config", "set", "wal.sync-interval", "300ms")
-	}
+	c.storeTimeReset(clocks)
+	// This leaves the records of a change, and the mode of earlier builds.
+	c.ctl("config", "set", "wal.sync", "interval", "--yes")
+	c.ctl("config", "set", "wal.sync-interval", "300ms")
 	c.ageData()
-	if c.featureLevel().Level >= 16 {
+	if c.featureLevel().Level >= level.Flushes {
 		c.storeFlush()
 	}
-	if c.featureLevel().Level >= 8 {
-		c.storeChain(dir, raftLog == "disk")
-	}
-	create := []string{"backup", "create", filepath.Join(dir, "backup")}
-	if strings.Contains(c.ctl("quota", "set", "--help"), "--evict") {
-		c.storeCache()
-		create = append(create, "--exclude-namespace", "stored-cache")
-	}
-	c.ctl(create...)
-	if strings.Contains(c.ctl("namespace", "create", "--help"), "--etcd") {
-		c.storeEtcd()
-	}
+	c.storeChain(dir, raftLog == "disk")
+	c.storeCache()
+	c.ctl("backup", "create", filepath.Join(dir, "backup"), "--exclude-namespace", "stored-cache")
+	c.storeEtcd()
 	records, err := json.Marshal(c.samples())
 	if err != nil {
 		t.Fatal(err)
@@ -86,9 +76,7 @@ func storeData(t *testing.T, target, raftLog string) {
 	// Logs on disk are left by a crash. Logs in memory are saved by a planned stop,
 	// and their files are not archived, as after a reboot.
 	if raftLog == "disk" {
-		if c.featureLevel().Level >= 15 {
-			c.storeFreeze()
-		}
+		c.storeFreeze()
 		killAll(c.all()...)
 	} else {
 		c.terminate()
@@ -244,23 +232,17 @@ func (p *process) listenOn(host string) {
 func (c *cluster) ageData() {
 	c.t.Helper()
 	c.ctl("config", "set", "store.down-after", "47m")
-	if c.featureLevel().Level >= 3 {
-		c.ctl("role", "add", "stored-role")
-		c.ctl("role", "grant", "stored-role", "read,write", samplePrefix)
-		c.ctl("user", "add", "stored-user", "--role", "stored-role", "--no-password")
-	}
-	if c.featureLevel().Level >= 8 {
-		c.ctl("cluster", "mode", "read-only")
-		c.ctl("cluster", "mode", "read-write")
-		c.ctl("namespace", "create", "stored-namespace")
-		c.inDatabase3("+OK\r\n", "set", "stored", "value")
-	}
+	c.ctl("role", "add", "stored-role")
+	c.ctl("role", "grant", "stored-role", "read,write", samplePrefix)
+	c.ctl("user", "add", "stored-user", "--role", "stored-role", "--no-password")
+	c.ctl("cluster", "mode", "read-only")
+	c.ctl("cluster", "mode", "read-write")
+	c.ctl("namespace", "create", "stored-namespace")
+	c.inDatabase3("+OK\r\n", "set", "stored", "value")
 	c.writeSamples("first")
 	c.writeLaterSamples("first")
 	c.writeSamples("doomed")
-	if c.featureLevel().Level >= 4 {
-		c.split(1, 2*time.Minute)
-	}
+	c.split(1, 2*time.Minute)
 	c.terminate()
 	c.startAgain()
 	c.drainFully(1)
@@ -269,9 +251,7 @@ func (c *cluster) ageData() {
 	c.drainFully(4)
 	kv := c.open()
 	defer kv.Close()
-	if c.featureLevel().Level >= 5 {
-		tallyToken(c.t.Context(), c.t, kv) // the shards record the changes that follow
-	}
+	tallyToken(c.t.Context(), c.t, kv) // the shards record the changes that follow
 	c.writeSamples("last")
 	c.writeLaterSamples("last")
 	for i := range 8 {

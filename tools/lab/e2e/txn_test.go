@@ -94,22 +94,16 @@ func transferred(t *testing.T, kv *client.Client) (int64, error) {
 	return to, nil
 }
 
-// writeLaterSamples sends the kinds of write that level 1 lacks, as far as the cluster has them.
+// writeLaterSamples sends the kinds of write that the oldest stored clusters lack.
 func (c *cluster) writeLaterSamples(round string) {
 	c.t.Helper()
-	level := c.featureLevel().Level
 	kv, conn := c.open(), redistest.Dial(c.t, c.router.redis)
 	defer kv.Close()
 	defer conn.Close()
 	for tag := range 8 {
 		prefix := fmt.Sprintf("%s%s/{%d}", samplePrefix, round, tag)
-		if level >= 2 {
-			conn.Send("setbit " + prefix + "bits 77 1\r\n")
-			expectText(c.t, conn.Answer(), ":0")
-		}
-		if level < 3 {
-			continue
-		}
+		conn.Send("setbit " + prefix + "bits 77 1\r\n")
+		expectText(c.t, conn.Answer(), ":0")
 		text, counter := []byte(prefix+"text"), []byte(prefix+"counter")
 		txn := client.Txn{
 			If:   []client.Comparison{client.Compare(text, client.IfAbsent())},
@@ -122,15 +116,9 @@ func (c *cluster) writeLaterSamples(round string) {
 			}
 		}
 	}
-	if level >= 6 {
-		c.writeOverShards(kv, round)
-	}
-	if level >= 7 {
-		c.writeCollections(round)
-	}
-	if level >= 14 {
-		c.writeBitmaps(round)
-	}
+	c.writeOverShards(kv, round)
+	c.writeCollections(round)
+	c.writeBitmaps(round)
 }
 
 // writeOverShards takes both branches of a transaction over enough tags to reach several shards.
@@ -148,12 +136,4 @@ func (c *cluster) writeOverShards(kv *client.Client, round string) {
 			c.t.Fatalf("round %s, transaction %d over shards: %+v, %v", round, run, got, err)
 		}
 	}
-}
-
-// tryTxn returns the error of a transaction as text.
-func (c *cluster) tryTxn() string {
-	kv := c.open()
-	defer kv.Close()
-	_, err := kv.Txn(c.t.Context(), client.Txn{Then: []client.Op{client.DeleteOp([]byte("txn"))}})
-	return fmt.Sprint(err)
 }
