@@ -7,6 +7,8 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"regexp"
@@ -15,7 +17,6 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protojson"
-	strictjson "sigs.k8s.io/json"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -35,6 +36,14 @@ const (
 var protoPosition = regexp.MustCompile(`^proto.*?\(line \d+:\d+\): `)
 
 type jsonObject = map[string]any
+
+// keepNumbers decodes each number of a [jsonObject] as its text. A float64 would round a large one.
+var keepNumbers = jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(func(d *jsontext.Decoder, value *any) error {
+	if d.PeekKind() == jsontext.KindNumber {
+		*value = jsontext.Value{}
+	}
+	return errors.ErrUnsupported // the usual decoding then fills the value
+}))
 
 // Encode returns an access policy as JSON that users can edit and import again.
 func Encode(p *pdpb.AccessPolicy) ([]byte, error) {
@@ -100,8 +109,8 @@ func isPlainExport(text []byte) bool {
 // JSON. It skips values of the wrong JSON type, because protojson rejects them later.
 func rewriteGrants(text []byte, edit func(holder string, grant jsonObject) error) ([]byte, error) {
 	var policy jsonObject
-	duplicates, err := strictjson.UnmarshalStrict(text, &policy)
-	if err := errors.Join(append(duplicates, err)...); err != nil {
+	// Unlike the first version of the package, this one refuses a name that is given twice.
+	if err := jsonv2.Unmarshal(text, &policy, keepNumbers, jsontext.AllowInvalidUTF8(true)); err != nil {
 		return nil, notAnExport(err)
 	}
 	for _, kind := range []string{"role", "user"} {

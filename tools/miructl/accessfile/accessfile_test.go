@@ -27,7 +27,7 @@ func TestASlipInAnImportGrantsNothingUnnoticed(t *testing.T) {
 		`"all":false`:                       `role app: give either`,
 		`"all":true,"prefixText":"a"`:       `role app: give either`,
 		`"prefix":"YS8=","prefixText":"b/"`: `role app: "prefixText" is "b/", but`,
-		`"prefixText":"a","prefixText":"b"`: `not the output`,
+		`"prefixText":"a","prefixText":"b"`: `not the output of miructl auth export: jsontext: duplicate object member name "prefixText"`,
 		`"all":true,"prefx":"a"`:            `not the output of miructl auth export: unknown field "prefx"`,
 	} {
 		var got string
@@ -40,6 +40,13 @@ func TestASlipInAnImportGrantsNothingUnnoticed(t *testing.T) {
 		if !strings.HasPrefix(got, begins) {
 			t.Errorf("%s: %s; want %s", scope, got, begins)
 		}
+	}
+}
+
+func TestALargeNumberKeepsItsDigits(t *testing.T) {
+	p, err := Decode([]byte(`{"quota":{"keys":9007199254740993}}`), func(string) {})
+	if got := p.GetQuota().GetKeys(); got != 1<<53+1 {
+		t.Errorf("got %d, %v", got, err)
 	}
 }
 

@@ -3,7 +3,7 @@ package rest
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"iter"
@@ -11,11 +11,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 )
 
 // jsonValue is the text of one value from a JSON document, without the white space around it. The document has passed
-// json.Valid.
+// [checkJSON].
 //
 // Requests are parsed with this type because decoding them into structs is too lenient. encoding/json treats null as
 // absent, and keeps only the last of two fields with the same name. Either could silently drop a write's condition.
@@ -49,7 +48,7 @@ func (v jsonValue) fields(set func(name string, value jsonValue) error) error {
 }
 
 // children yields the name and value of each field of an object. For an array it yields each element, with a nil
-// name. It does not allocate.
+// name. It does not allocate, and unlike a [jsontext.Decoder] it does not validate each nested value again.
 func (v jsonValue) children() iter.Seq2[jsonValue, jsonValue] {
 	return func(yield func(name, value jsonValue) bool) {
 		var name jsonValue
@@ -88,20 +87,12 @@ func (v jsonValue) text() ([]byte, error) {
 	if bytes.IndexByte(v, '\\') < 0 {
 		return slices.Clip(v[1 : len(v)-1]), nil
 	}
-	var s string
-	if err := json.Unmarshal(v, &s); err != nil {
-		return nil, v.want("a string")
+	// The document is valid JSON in UTF-8, which leaves only one cause for an error.
+	text, err := jsontext.AppendUnquote(make([]byte, 0, len(v)), v)
+	if err != nil {
+		return nil, errors.New("holds half a surrogate pair, which is no character: give the bytes in base64")
 	}
-	// Refuse a string with half a UTF-16 surrogate pair. encoding/json silently turns such a half into U+FFFD. To
-	// detect that, check whether the decoded string has more U+FFFD characters than the input.
-	const replacement = string(utf8.RuneError)
-	if n := strings.Count(s, replacement); n > 0 {
-		source := strings.ToLower(strings.ReplaceAll(string(v), `\\`, ""))
-		if n > strings.Count(source, replacement)+strings.Count(source, `\ufffd`) {
-			return nil, errors.New("holds half a surrogate pair, which is no character: give the bytes in base64")
-		}
-	}
-	return []byte(s), nil
+	return text, nil
 }
 
 // base64 decodes v, which must be a JSON string in base64. An empty string gives an empty slice instead of nil,
