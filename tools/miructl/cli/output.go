@@ -51,12 +51,13 @@ func writeYAML(out io.Writer, view any) error {
 		return err
 	}
 	toBlockStyle(&document)
-	encoder := yaml.NewEncoder(out)
-	encoder.SetIndent(2)
-	if err := encoder.Encode(&document); err != nil {
+	// A long value stays on one line, where grep and sed find all of it.
+	text, err = yaml.Dump(&document, yaml.WithV3Defaults(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
+	if err != nil {
 		return err
 	}
-	return encoder.Close()
+	_, err = out.Write(text)
+	return err
 }
 
 var (

@@ -8,6 +8,15 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
+func TestYAMLKeepsALongValueOnOneLine(t *testing.T) {
+	long := strings.Repeat("many words ", 30)
+	var got strings.Builder
+	err := writeYAML(&got, map[string]any{"records": []any{map[string]string{"value": long}}})
+	if want := "records:\n  - value: \"" + long + "\"\n"; err != nil || got.String() != want {
+		t.Errorf("got %q, %v; want %q", &got, err, want)
+	}
+}
+
 func TestYAMLKeepsTypesAndDigits(t *testing.T) {
 	views := map[string]any{
 		"key: \"k\"\nvalue: \"v\"\nversion: 18446744073709551615\nversion_text: \"18446744073709551615\"\n": viewRecord(

@@ -59,16 +59,15 @@ func (f *File) Encode() (string, error) {
 	if !f.changed {
 		return f.original, nil
 	}
-	var text strings.Builder
-	encoder := yaml.NewEncoder(&text)
-	encoder.SetIndent(2)
-	if err := errors.Join(encoder.Encode(&f.document), encoder.Close()); err != nil {
+	// With a limit on the width, the encoder would also fold long lines that have not changed.
+	text, err := yaml.Dump(&f.document, yaml.WithV3Defaults(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
+	if err != nil {
 		return "", err
 	}
 	// The YAML encoder drops the empty line before each section, and writes the key "<<" as "!!merge <<". Undo both
 	// changes.
-	result := strings.ReplaceAll(sectionStart.ReplaceAllString(text.String(), "\n\n$1"), "!!merge <<", "<<")
-	_, err := Parse(result)
+	result := strings.ReplaceAll(sectionStart.ReplaceAllString(string(text), "\n\n$1"), "!!merge <<", "<<")
+	_, err = Parse(result)
 	return result, err
 }
 

@@ -1,6 +1,7 @@
 package yamledit_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/tools/miructl/yamledit"
@@ -43,6 +44,20 @@ func TestCommentsStayWithTheirKeysAndItems(t *testing.T) {
 		if got, err := f.Encode(); got != after {
 			t.Errorf("got %q (%v), want %q", got, err, after)
 		}
+	}
+}
+
+func TestLongLinesAreNotFolded(t *testing.T) {
+	path := strings.Repeat("/a long name", 12)
+	kept := "s:\n  data-dir: " + path + "\n  label: {zone: " + strings.Repeat("z", 90) + ", rack: r1, host: h1}\n"
+	f, err := yamledit.Parse(kept)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Section("s").Set("raft-log-dir", path)
+	want := kept + "  raft-log-dir: \"" + path + "\"\n"
+	if got, err := f.Encode(); got != want {
+		t.Errorf("got %q (%v), want %q", got, err, want)
 	}
 }
 
