@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/miruvor/miruvor/internal/text/input"
 )
 
 // These flags are common to all daemons. The output of --help lists the first set as essential, and the second as
@@ -20,6 +22,7 @@ var (
 func groupHelp(root *cobra.Command, d Daemon) {
 	standard := root.UsageFunc()
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
+		input.PlainSwitches(cmd.Flags())
 		if cmd != root { // the subcommand for shell completion keeps the standard help
 			return standard(cmd)
 		}

@@ -38,6 +38,12 @@ func TestHelpListsEachFlagOnceAndTheEssentialOnesFirst(t *testing.T) {
 	}
 }
 
+func TestHelpListsSwitchesByTheirNames(t *testing.T) {
+	if help := helpOf(t); !strings.Contains(help, "--insecure ") || strings.Contains(help, "true|false") {
+		t.Error(help)
+	}
+}
+
 func TestCompletionHasItsOwnHelp(t *testing.T) {
 	if help := helpOf(t, "completion", "bash"); !strings.Contains(help, "--no-descriptions") || strings.Contains(help, "tuning") {
 		t.Error(help)

@@ -17,14 +17,35 @@ var (
 )
 
 // Command installs this package's parsers for sizes, paths and integers on the flags of a command and of all its
-// subcommands. Warnings go to the command's standard error.
-func Command(cmd *cobra.Command) {
+// subcommands. Warnings go to the command's standard error. Their help shows [PlainSwitches].
+func Command(root *cobra.Command) {
+	usage := root.UsageFunc()
+	root.SetUsageFunc(func(cmd *cobra.Command) error {
+		// Cobra adds flags and commands of its own while it runs, so they are complete only now.
+		PlainSwitches(cmd.LocalFlags())
+		PlainSwitches(cmd.InheritedFlags())
+		return usage(cmd)
+	})
+	installReaders(root)
+}
+
+func installReaders(cmd *cobra.Command) {
 	warn := func(flag, warning string) { cmd.PrintErrf("%s: warning: --%s: %s\n", cmd.Root().Name(), flag, warning) }
 	Flags(cmd.PersistentFlags(), warn)
 	Flags(cmd.Flags(), warn)
 	for _, sub := range cmd.Commands() {
-		Command(sub)
+		installReaders(sub)
 	}
+}
+
+// PlainSwitches makes the help list each switch by its name alone. Otherwise pflag appends "[=true|false]" to it, which
+// widens the first column of every page.
+func PlainSwitches(flags *pflag.FlagSet) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		if _, ok := f.Value.(interface{ IsBoolFlag() bool }); ok {
+			f.Value = struct{ pflag.Value }{f.Value} // hides that method
+		}
+	})
 }
 
 // Flags installs this package's parsers on the flags. The word in backquotes in a flag's help text selects the
@@ -73,14 +94,23 @@ func (v *value) Set(text string) error {
 	if err != nil {
 		return err
 	}
-	switch err := v.Value.Set(text); {
-	case errors.Is(err, strconv.ErrRange):
-		return errors.New("the number is too large")
-	case errors.Is(err, strconv.ErrSyntax) && strings.HasPrefix(v.Type(), "uint"):
-		return errors.New("write a whole number without a sign, such as 1000")
-	case errors.Is(err, strconv.ErrSyntax):
-		return errors.New("write a whole number, such as 1000")
-	default:
-		return err
+	err = v.Value.Set(text)
+	if err != nil && integerType.MatchString(v.Type()) {
+		return badInteger(text, strings.HasPrefix(v.Type(), "uint"))
 	}
+	return err
+}
+
+// badInteger says why a flag has refused a text. pflag itself has one error for all causes.
+func badInteger(text string, unsigned bool) error {
+	_, err := strconv.ParseInt(text, 0, 64)
+	remedy := "write a whole number, such as 1000"
+	if unsigned {
+		_, err = strconv.ParseUint(text, 0, 64)
+		remedy = "write a whole number without a sign, such as 1000"
+	}
+	if errors.Is(err, strconv.ErrSyntax) {
+		return errors.New(remedy)
+	}
+	return errors.New("the number is too large")
 }

@@ -48,6 +48,41 @@ func TestNumbersAreDecimal(t *testing.T) {
 	})
 }
 
+func TestARefusedNumberHasItsCause(t *testing.T) {
+	cmd := &cobra.Command{Use: "tool"}
+	cmd.Flags().Int32("count", 0, "")
+	cmd.Flags().Uint64("size", 0, "")
+	input.Command(cmd)
+	for arg, want := range map[string]string{
+		"--count=1k":                  "write a whole number, such as 1000",
+		"--count=3000000000":          "the number is too large",
+		"--size=-1":                   "write a whole number without a sign, such as 1000",
+		"--size=99999999999999999999": "the number is too large",
+	} {
+		if err := cmd.ParseFlags([]string{arg}); err == nil || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("%s: %v, want %s", arg, err, want)
+		}
+	}
+}
+
+func TestTheHelpListsSwitchesByTheirNames(t *testing.T) {
+	root, sub := &cobra.Command{Use: "tool"}, &cobra.Command{Use: "sub", Run: func(*cobra.Command, []string) {}}
+	root.AddCommand(sub)
+	root.PersistentFlags().Bool("quiet", false, "say less")
+	sub.Flags().Bool("wait", true, "be patient")
+	input.Command(root)
+	var help strings.Builder
+	root.SetOut(&help)
+	root.SetArgs([]string{"sub", "--help"})
+	if err := root.Execute(); err != nil {
+		t.Fatal(err)
+	}
+	const want = "Flags: -h, --help help for sub --wait be patient (default true) Global Flags: --quiet say less"
+	if got := strings.Join(strings.Fields(help.String()), " "); !strings.HasSuffix(got, want) {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestSizesTakeUnitsAndNoDecimalComma(t *testing.T) {
 	expect(t, "size", map[string]string{
 		"1.5KiB": "1536", " 2 kb\r\n": "2000", "1Mi": "1048576", "0100": "100!", "010kB": "10000", "0x400": "1024", "0MiB": "0",

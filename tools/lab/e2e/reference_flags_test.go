@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/miruvor/miruvor/internal/process/daemon"
+	"github.com/miruvor/miruvor/internal/text/input"
 )
 
 const flagsIntroduction = `The flags of the three daemons. [Configuration](configuration.md) explains how to set them in the environment or in a YAML file.
@@ -28,6 +29,7 @@ func TestReferenceOfFlagsIsCurrent(t *testing.T) {
 	bare := daemon.Command(daemon.Daemon{Name: "miruvor-<daemon>", Flags: func(*pflag.FlagSet) {}})
 	bare.InitDefaultHelpFlag()
 	bare.InitDefaultVersionFlag()
+	input.PlainSwitches(bare.Flags())
 	page.paragraph("## All daemons")
 	page.flags("MIRUVOR_", parseFlags(t, bare.Flags().FlagUsages()))
 
