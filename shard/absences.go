@@ -32,8 +32,8 @@ func (r *Replica) anyUnapplied(matches func(*command.Command) bool) bool {
 	}
 	// The applier owns the proposals of committed entries, and those of a former leader have none here.
 	entries := r.log.All().Entries
-	for i := len(entries) - 1; i >= 0 && entries[i].Index > r.applied; i-- {
-		if anyInEntry(&entries[i], matches) {
+	for i := len(entries) - 1; i >= 0 && entries[i].GetIndex() > r.applied; i-- {
+		if anyInEntry(entries[i], matches) {
 			return true
 		}
 	}
@@ -41,7 +41,7 @@ func (r *Replica) anyUnapplied(matches func(*command.Command) bool) bool {
 }
 
 func anyInEntry(e *raftpb.Entry, matches func(*command.Command) bool) bool {
-	if e.Type != raftpb.EntryNormal || len(e.Data) == 0 {
+	if e.GetType() != raftpb.EntryNormal || len(e.Data) == 0 {
 		return false
 	}
 	_, d, err := command.Decode(e.Data)

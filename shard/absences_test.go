@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // X63.
@@ -24,7 +25,7 @@ func TestACommandCountsAsUnappliedFromTheQueueUntilItIsApplied(t *testing.T) {
 	expect("queued", true)
 	x.turn()
 	expect("proposed", true)
-	x.Step(1, raftpb.Message{Type: raftpb.MsgAppResp, To: uint64(x.a), From: uint64(x.c), Term: 6, Index: 13})
+	x.Step(1, raftmsg.Message{Type: raftpb.MsgAppResp, To: uint64(x.a), From: uint64(x.c), Term: 6, Index: 13})
 	var out Outbox
 	if x.Ready(&out); len(out.Applies) != 1 || len(x.writes.pending) != 0 {
 		t.Fatalf("%d runs", len(out.Applies))

@@ -11,7 +11,7 @@ import (
 type Apply struct {
 	fsm.Run
 	Replica *Replica
-	reply   []raftpb.Message // messages for the replica, to be delivered once the entries are applied
+	reply   []*raftpb.Message // messages for the replica, to be delivered once the entries are applied
 }
 
 // Extend appends next.Entries to a.Entries, so that they are applied together. It does nothing and returns false in

@@ -4,14 +4,13 @@ import (
 	"fmt"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // BenchmarkRound measures the whole way of an entry through a group of one:
@@ -46,7 +45,7 @@ func BenchmarkRound(b *testing.B) {
 // ledAlone is the leader of a group of one, and its machine.
 func ledAlone(b *testing.B) (*Replica, *fsm.Machine) {
 	id := ident.NewPeerID(1, 1, 1)
-	conf := fsm.Configuration{ConfState: raftpb.ConfState{Voters: []uint64{uint64(id)}}}
+	conf := fsm.Configuration{ConfState: raftmsg.ConfState{Voters: []uint64{uint64(id)}}}
 	at := raftlog.Position{Index: 1, Term: 1}
 	log := raftlog.New(1, 1, id, at, conf.ConfState, 1)
 	r, err := NewReplica(Identity{1, 1, id}, log, at, conf, 1, false, Config{Clock: func() uint64 { return 1 }})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // CatchUps helps lagging followers catch up if they need entries that the leader no longer has in memory.
@@ -37,7 +38,7 @@ func (r *Replica) CatchUps() *CatchUps { return &r.catchUps }
 // failed. The library asks again once the follower responds.
 type catchUp struct {
 	// request is Raft's latest MsgSnap, which names the follower and the term.
-	request raftpb.Message
+	request raftmsg.Message
 	step    catchUpStep
 	// waitTicks counts the ticks since the last append message was sent to the follower.
 	waitTicks int
@@ -75,7 +76,7 @@ const (
 // begin is called when Raft wants to send a follower a snapshot. It tries to send entries from the spill instead, and
 // starts with an empty append to learn how far the follower's log goes. It falls back to the snapshot if the spill
 // holds nothing, or if a snapshot is already on its way to the follower.
-func (u *CatchUps) begin(request raftpb.Message, out *Outbox) {
+func (u *CatchUps) begin(request raftmsg.Message, out *Outbox) {
 	r := u.replica
 	c := u.of(request.To)
 	if c == nil {
@@ -118,7 +119,7 @@ func (u *CatchUps) sendEntries(c *catchUp, s raftlog.Slice, out *Outbox) {
 	if len(s.Entries) > 0 {
 		c.uncountedBytes, c.uncountedIndex = s.Bytes(), c.sentIndex
 	}
-	m := raftpb.Message{
+	m := raftmsg.Message{
 		Type: raftpb.MsgApp, From: c.request.From, To: c.request.To, Term: c.request.Term,
 		Index: s.After.Index, LogTerm: s.After.Term, Entries: s.Entries, Commit: c.sentIndex,
 	}
@@ -128,7 +129,7 @@ func (u *CatchUps) sendEntries(c *catchUp, s raftlog.Slice, out *Outbox) {
 
 // noteResponse handles a follower's message after Raft has processed it. If the message acknowledges the last append,
 // noteResponse starts reading further entries from the spill.
-func (u *CatchUps) noteResponse(m *raftpb.Message) {
+func (u *CatchUps) noteResponse(m *raftmsg.Message) {
 	c := u.of(m.From)
 	if c == nil || c.step != stepSent || m.Type != raftpb.MsgAppResp || m.Reject || m.Term != c.request.Term {
 		return

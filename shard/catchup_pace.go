@@ -59,7 +59,7 @@ func (p *pace) tick() {
 	*p = next
 }
 
-func (u *CatchUps) countWritten(entries []raftpb.Entry) {
+func (u *CatchUps) countWritten(entries []*raftpb.Entry) {
 	for _, c := range u.all {
 		c.pace.wrote(raftlog.Slice{Entries: entries}.Bytes())
 	}

@@ -10,20 +10,21 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Change is an atomic membership change. Its Plan records the shard's Raft configuration and fence at the time of
 // planning. If either is out of date when the change is applied, the change has no effect (R23).
 type Change struct {
 	fsm.Plan
-	Changes []raftpb.ConfChangeSingle
+	Changes []raftmsg.ConfChangeSingle
 }
 
 // Change proposes a membership change, if this replica is the leader and the change is still valid. The error is only
 // for diagnosis. To learn whether the change took effect, the placement driver looks at the shard's applied Raft
 // configuration (P-7).
 func (r *Replica) Change(c Change) error {
-	change := raftpb.ConfChangeV2{Transition: r.transition(c.Changes), Changes: c.Changes, Context: c.Plan.Encode()}
+	change := raftmsg.ConfChangeV2{Transition: r.transition(c.Changes), Changes: c.Changes, Context: c.Plan.Encode()}
 	switch {
 	case r.leaderTerm == 0:
 		return fmt.Errorf("replica %v does not lead shard %v", r.id, r.shard)
@@ -34,13 +35,10 @@ func (r *Replica) Change(c Change) error {
 	case r.demoted(c.Changes):
 		return errors.New("cannot demote the leader: transfer leadership first")
 	}
-	data, err := change.Marshal()
-	if err != nil {
-		return err
-	}
 	// Do a dry run of the change before proposing it. Otherwise an impossible change could commit, and would then
 	// cause a fault on every replica.
-	if _, err = r.conf.After(&raftpb.Entry{Type: raftpb.EntryConfChangeV2, Data: data, Index: r.applied + 1}); err != nil {
+	entry := raftmsg.Entry{Type: raftpb.EntryConfChangeV2, Data: change.Marshal(), Index: r.applied + 1}
+	if _, err := r.conf.After(entry.Raft()); err != nil {
 		return err
 	}
 	if r.changeHold > 0 || r.changing() {
@@ -53,8 +51,8 @@ func (r *Replica) Change(c Change) error {
 // demoted reports whether the changes make this replica a learner. A leader must not demote itself, because that
 // could block the next election. As a learner it could not be elected, yet with the longest log it would refuse to
 // vote for any candidate.
-func (r *Replica) demoted(changes []raftpb.ConfChangeSingle) bool {
-	return slices.ContainsFunc(changes, func(c raftpb.ConfChangeSingle) bool {
+func (r *Replica) demoted(changes []raftmsg.ConfChangeSingle) bool {
+	return slices.ContainsFunc(changes, func(c raftmsg.ConfChangeSingle) bool {
 		return c.Type == raftpb.ConfChangeAddLearnerNode && c.NodeID == uint64(r.id)
 	})
 }
@@ -65,7 +63,7 @@ func (r *Replica) demoted(changes []raftpb.ConfChangeSingle) bool {
 // A removed leader discards the entries that it appended after its removal, but still votes. So it could help to
 // elect a candidate that lacks a committed entry. Joint consensus prevents that, because the candidate also needs a
 // majority of the new voters (see removal.go).
-func (r *Replica) transition(changes []raftpb.ConfChangeSingle) raftpb.ConfChangeTransition {
+func (r *Replica) transition(changes []raftmsg.ConfChangeSingle) raftpb.ConfChangeTransition {
 	for i := range changes {
 		if changes[i].Type != raftpb.ConfChangeAddNode && r.conf.Votes(ident.PeerID(changes[i].NodeID)) {
 			return raftpb.ConfChangeTransitionJointImplicit
@@ -88,10 +86,10 @@ func (r *Replica) changing() bool { return r.confInLog > r.applied }
 
 // noteChanges records the configuration changes among newly appended entries. If a later leader overwrites such an
 // entry, the change still counts as pending until its index is applied.
-func (r *Replica) noteChanges(entries []raftpb.Entry) {
+func (r *Replica) noteChanges(entries []*raftpb.Entry) {
 	for i := range entries {
-		if entries[i].Type != raftpb.EntryNormal {
-			r.confInLog = max(r.confInLog, entries[i].Index)
+		if entries[i].GetType() != raftpb.EntryNormal {
+			r.confInLog = max(r.confInLog, entries[i].GetIndex())
 		}
 	}
 }

@@ -3,20 +3,19 @@ package shard
 import (
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A write that waited for an entry until its deadline passed is refused and
 // never enters the log; those around it do.
 func TestAWriteIsNotProposedAfterItsDeadline(t *testing.T) {
 	id := ident.NewPeerID(1, 1, 1)
-	conf := fsm.Configuration{ConfState: raftpb.ConfState{Voters: []uint64{uint64(id)}}}
+	conf := fsm.Configuration{ConfState: raftmsg.ConfState{Voters: []uint64{uint64(id)}}}
 	at := raftlog.Position{Index: 10, Term: 5}
 	now := uint64(1000)
 	log := raftlog.New(1, 1, id, at, conf.ConfState, 5)

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // If the leader's store refuses connections, a follower suspects a crash. It then campaigns without waiting for
@@ -81,7 +82,7 @@ func (r *Replica) maySucceed() bool {
 // ignore the request.
 //
 // Without this rule, two candidates would grant each other's pre-votes, and could split the vote.
-func (r *Replica) preempts(m *raftpb.Message) bool {
+func (r *Replica) preempts(m *raftmsg.Message) bool {
 	if m.Type != raftpb.MsgPreVote || !r.suspects() || m.Term != r.suspicion.term+1 || !r.maySucceed() {
 		return false
 	}
@@ -101,7 +102,7 @@ func (r *Replica) preCandidate() bool {
 }
 
 // precedes reports whether the replica is a better candidate than the sender of a pre-vote.
-func (r *Replica) precedes(m *raftpb.Message) bool {
+func (r *Replica) precedes(m *raftmsg.Message) bool {
 	index, _ := r.log.LastIndex() // LastIndex cannot fail
 	term, _ := r.log.Term(index)
 	return cmp.Or(

@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // survivors are the followers of a leader on store 1 that sends nothing after term 6 began.
@@ -30,7 +31,7 @@ func newSurvivors(t *testing.T, shard ident.ShardID, voters int, lease LeaseConf
 			t.Fatal(err)
 		}
 		x := &alone{Replica: r, t: t, a: id}
-		x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(silentLeader), Term: 6, Commit: 10})
+		x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(silentLeader), Term: 6, Commit: 10})
 		s = append(s, x)
 	}
 	return s
@@ -45,7 +46,7 @@ func (s survivors) suspect() {
 // elect passes ticks and messages, which cross each other, and returns the leader or nil.
 func (s survivors) elect(ticks int) *alone {
 	for {
-		var flight []raftpb.Message
+		var flight []raftmsg.Message
 		for _, x := range s {
 			flight = append(flight, x.turn()...)
 			if x.Leads() {
@@ -92,8 +93,8 @@ func TestSuspicionElectsAtOnceAndSpreadsLeaders(t *testing.T) {
 func TestSuspicionElectsTheLongestLogAtOnce(t *testing.T) {
 	for ahead := range 2 {
 		s := newSurvivors(t, 1, 3, LeaseConfig{})
-		s[ahead].hear(raftpb.Message{
-			Type: raftpb.MsgApp, From: uint64(silentLeader), Term: 6, LogTerm: 5, Index: 10, Entries: []raftpb.Entry{{Term: 6, Index: 11}},
+		s[ahead].hear(raftmsg.Message{
+			Type: raftpb.MsgApp, From: uint64(silentLeader), Term: 6, LogTerm: 5, Index: 10, Entries: raftmsg.Entries{{Term: 6, Index: 11}}.Raft(),
 		})
 		s.suspect()
 		if s.elect(0) != s[ahead] {
@@ -141,7 +142,7 @@ func TestSuspicionEndsWhenTheLeaderIsHeard(t *testing.T) {
 	s := newSurvivors(t, 1, 3, LeaseConfig{})
 	s.suspect()
 	for _, x := range s {
-		x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(silentLeader), Term: 6, Commit: 10})
+		x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(silentLeader), Term: 6, Commit: 10})
 		if x.suspects() || x.voteRequests(DefaultElectionTicks-1) > 0 {
 			t.Errorf("%v still suspects its leader", x.id)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Fitness decides whether a replica and its followers are fit to lead (R72). It looks at their known problems, called
@@ -118,11 +119,11 @@ func (f *Fitness) NeedsFrozenVoter() bool {
 // member is catching up or receiving a snapshot.
 func (f *Fitness) RebuildShouldWait() bool { return f.waitTicks > 0 }
 
-func isFromLeader(m *raftpb.Message) bool {
+func isFromLeader(m *raftmsg.Message) bool {
 	return m.Type == raftpb.MsgApp || m.Type == raftpb.MsgHeartbeat
 }
 
-func (f *Fitness) send(m *raftpb.Message) {
+func (f *Fitness) send(m *raftmsg.Message) {
 	switch to := ident.PeerID(m.To); {
 	case isResponseToLeader(m) && f.own.Has(fitness.Frozen):
 		m.Vote = hintDeclines | hintFrozen
@@ -133,7 +134,7 @@ func (f *Fitness) send(m *raftpb.Message) {
 	}
 }
 
-func (f *Fitness) receive(m *raftpb.Message) {
+func (f *Fitness) receive(m *raftmsg.Message) {
 	switch from := ident.PeerID(m.From); {
 	case isFromLeader(m) && m.Vote&hintWait != 0:
 		f.waitTicks = f.replica.config.ElectionTicks

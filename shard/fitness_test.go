@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // voteRequests counts the requests for votes in so many ticks without a leader.
@@ -27,8 +28,8 @@ func (x *alone) voteRequests(ticks int) (n int) {
 func TestAnIneligibleReplicaLetsOthersLead(t *testing.T) {
 	x := newAlone(t)
 	x.Fitness().Set(fitness.ClockSkew)
-	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.b), Term: 6, Commit: 10})
-	x.hear(raftpb.Message{Type: raftpb.MsgTimeoutNow, From: uint64(x.b), Term: 6})
+	x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.b), Term: 6, Commit: 10})
+	x.hear(raftmsg.Message{Type: raftpb.MsgTimeoutNow, From: uint64(x.b), Term: 6})
 	if x.voteRequests(1) > 0 {
 		t.Fatal("it took over")
 	}
@@ -38,7 +39,7 @@ func TestAnIneligibleReplicaLetsOthersLead(t *testing.T) {
 	if x.voteRequests(3*10) == 0 {
 		t.Fatal("there is no leader, and it does not stand for election")
 	}
-	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.b), Term: 6, Commit: 10})
+	x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.b), Term: 6, Commit: 10})
 	if n := x.voteRequests(leaderlessTimeouts * 10); n > 0 {
 		t.Fatal("its leaderless timer was not reset")
 	}
@@ -52,7 +53,7 @@ func TestAnIneligibleReplicaLetsOthersLead(t *testing.T) {
 func TestALeaderYieldsToAnEligibleReplica(t *testing.T) {
 	x := newAlone(t)
 	x.lead()
-	x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), Term: 6, Index: 12})
+	x.hear(raftmsg.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), Term: 6, Index: 12})
 	x.config.StoreConditions = func(ident.StoreID) fitness.Conditions { return fitness.ClockSkew }
 	x.Fitness().Set(fitness.Suspended)
 	x.Tick()
@@ -88,7 +89,7 @@ func TestOnlyAMajorityThatNeedsAFrozenVoterIsExcusedFromSyncing(t *testing.T) {
 	} {
 		x := newReplicating(t)
 		x.config.StoreConditions = func(s ident.StoreID) fitness.Conditions { return c.third.If(s == x.c.Store()) }
-		x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.b), Term: 6, Vote: c.hint})
+		x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.b), Term: 6, Vote: c.hint})
 		if got := x.Fitness().NeedsFrozenVoter(); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}

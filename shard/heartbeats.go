@@ -7,6 +7,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // The type "heartbeats" decides which periodic heartbeats a leader can skip (R42). A follower needs no heartbeat if
@@ -24,7 +26,7 @@ type heartbeats struct {
 	ticks   int
 }
 
-func (h *heartbeats) omits(m *raftpb.Message) bool {
+func (h *heartbeats) omits(m *raftmsg.Message) bool {
 	return m.Type == raftpb.MsgHeartbeat && len(m.Context) == 0 && slices.Contains(h.current, m.To)
 }
 

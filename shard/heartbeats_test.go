@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // newReplicating is a leader whose followers have its whole log and know that it is committed. Its
@@ -20,25 +21,25 @@ func newReplicating(t *testing.T) *alone {
 }
 
 // acknowledge lets followers confirm the whole log.
-func (x *alone) acknowledge(followers ...ident.PeerID) (sent []raftpb.Message) {
+func (x *alone) acknowledge(followers ...ident.PeerID) (sent []raftmsg.Message) {
 	for _, from := range followers {
-		sent = append(sent, x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(from), Term: 6, Index: x.log.Last().Index})...)
+		sent = append(sent, x.hear(raftmsg.Message{Type: raftpb.MsgAppResp, From: uint64(from), Term: 6, Index: x.log.Last().Index})...)
 	}
 	return sent
 }
 
-func (x *alone) put() []raftpb.Message {
+func (x *alone) put() []raftmsg.Message {
 	x.Propose(putProposal())
 	return x.turn()
 }
 
-func (x *alone) tick() []raftpb.Message {
+func (x *alone) tick() []raftmsg.Message {
 	x.Tick()
 	return x.turn()
 }
 
 // receivers lists who gets a message of a type.
-func receivers(sent []raftpb.Message, of raftpb.MessageType) (to []ident.PeerID) {
+func receivers(sent []raftmsg.Message, of raftpb.MessageType) (to []ident.PeerID) {
 	for _, m := range sent {
 		if m.Type == of {
 			to = append(to, ident.PeerID(m.To))
@@ -101,7 +102,7 @@ func TestReadRoundDoesNotDiscardAProbe(t *testing.T) {
 	x := newReplicating(t)
 	x.put()
 	x.ticks(2)
-	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.b), Term: 6})
+	x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.b), Term: 6})
 	if _, round := x.read(); round == nil {
 		t.Fatal("the round was not sent")
 	}
@@ -120,7 +121,7 @@ func TestProbesAreSentUnderReadsAndWrites(t *testing.T) {
 	probes := 0
 	for range 2 * MaxAgeTicks {
 		sent := slices.Concat(x.put(), x.acknowledge(x.c))
-		sent = append(sent, x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.b), Term: 6})...)
+		sent = append(sent, x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.b), Term: 6})...)
 		sent = append(sent, x.tick()...)
 		for _, to := range receivers(sent, raftpb.MsgApp) {
 			if to == x.b {
@@ -148,7 +149,7 @@ func TestBusyFollowersLearnTheReplicatedIndex(t *testing.T) {
 		t.Errorf("the heartbeats that earlier releases need go to %v, want %v", heartbeats, want)
 	}
 	known := follower.replicated.index
-	follower.hear(raftpb.Message{Type: raftpb.MsgApp, From: uint64(x.b), Term: 7})
+	follower.hear(raftmsg.Message{Type: raftpb.MsgApp, From: uint64(x.b), Term: 7})
 	if follower.replicated.index != known {
 		t.Errorf("an append of an earlier release changed the index to %d", follower.replicated.index)
 	}

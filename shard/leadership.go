@@ -3,8 +3,6 @@ package shard
 import (
 	"fmt"
 
-	"go.etcd.io/raft/v3"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -78,7 +76,7 @@ func (r *Replica) notLeader() *kvpb.ErrorDetail {
 //
 // hint does not use r.leader, which may be outdated. If a hint paired the old leader with the new term, routers would
 // believe it until that term ends.
-func (r *Replica) hint(now *raft.BasicStatus) *kvpb.LeaderHint {
+func (r *Replica) hint(now *basicStatus) *kvpb.LeaderHint {
 	leader, term := ident.PeerID(now.Lead), now.Term
 	if leader == 0 || leader == r.id {
 		leader, term = r.transferee(), 0

@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // hinted is whom a refused read is sent to, and the term that vouches for it.
@@ -24,11 +25,11 @@ func (x *alone) hinted() (store ident.StoreID, term uint64) {
 // A follower that has just voted knows the new term, but not its leader.
 func TestLeaderHintNeverPairsOldLeaderWithNewTerm(t *testing.T) {
 	x := newAlone(t)
-	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.c), Term: 6, Commit: 10})
+	x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.c), Term: 6, Commit: 10})
 	if store, term := x.hinted(); store != 3 || term != 6 {
 		t.Errorf("store %v is named for term %d", store, term)
 	}
-	x.Step(1, raftpb.Message{
+	x.Step(1, raftmsg.Message{
 		Type: raftpb.MsgVote, From: uint64(x.b), To: uint64(x.a), Term: 7, LogTerm: 9, Index: 20, Context: []byte(takingOver),
 	})
 	if store, term := x.hinted(); store != 0 {
@@ -45,7 +46,7 @@ func TestLeaderHintNeverPairsOldLeaderWithNewTerm(t *testing.T) {
 func TestATransfereeHintHasNoTerm(t *testing.T) {
 	x := newAlone(t)
 	x.lead()
-	x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), Term: 6, Index: 11})
+	x.hear(raftmsg.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), Term: 6, Index: 11})
 	refused := func(when string) {
 		t.Helper()
 		p := &fsm.Proposal{Done: func(*fsm.Proposal) {}}
@@ -57,11 +58,11 @@ func TestATransfereeHintHasNoTerm(t *testing.T) {
 	x.Fitness().Set(fitness.Stopping)
 	refused("while another is open")
 	x.turn()
-	x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.c), Term: 6, Index: 13})
+	x.hear(raftmsg.Message{Type: raftpb.MsgAppResp, From: uint64(x.c), Term: 6, Index: 13})
 	refused("during the transfer")
-	x.hear(raftpb.Message{Type: raftpb.MsgVote, From: uint64(x.c), Term: 7, LogTerm: 6, Index: 13, Context: []byte(takingOver)})
+	x.hear(raftmsg.Message{Type: raftpb.MsgVote, From: uint64(x.c), Term: 7, LogTerm: 6, Index: 13, Context: []byte(takingOver)})
 	refused("behind it")
-	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.b), Term: 8})
+	x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.b), Term: 8})
 	if store, term := x.hinted(); store != 2 || term != 8 {
 		t.Errorf("store %v is named for term %d", store, term)
 	}
@@ -74,7 +75,7 @@ func TestNoTransferToALaggingFollower(t *testing.T) {
 	for index := uint64(13); index < 13+2*maxLag; index++ {
 		x.Propose(&fsm.Proposal{Done: func(*fsm.Proposal) {}})
 		x.turn()
-		x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.c), Term: 6, Index: index})
+		x.hear(raftmsg.Message{Type: raftpb.MsgAppResp, From: uint64(x.c), Term: 6, Index: index})
 	}
 	if err := x.Transfer(x.b, x.conf.Index); err == nil {
 		t.Error("it is offered to who has none of it")
@@ -94,7 +95,7 @@ func TestNoTransferToAnUnresponsiveFollower(t *testing.T) {
 	x.lead()
 	for range 2 * x.changeHoldTicks {
 		x.ticks(1)
-		x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), Term: 6, Index: 12})
+		x.hear(raftmsg.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), Term: 6, Index: 12})
 	}
 	if err := x.Transfer(x.c, x.conf.Index); err == nil {
 		t.Error("it is offered to who does not answer")

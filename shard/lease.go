@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A leader with a lease serves reads without asking its followers (R16, R17).
@@ -133,7 +133,7 @@ func (l *leasing) tick() { l.announceTicks = max(l.announceTicks-1, 0) }
 //
 // Flagging only heartbeats would not be enough. A voter that is added during a lease may receive appends before any
 // heartbeat.
-func (l *leasing) announce(m *raftpb.Message) {
+func (l *leasing) announce(m *raftmsg.Message) {
 	if l.announceTicks > 0 && isFromLeader(m) {
 		m.Vote |= hintLease
 	}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 func newSwitchedLeader(t *testing.T) (*alone, *LeaseSwitch) {
@@ -39,7 +41,7 @@ func TestALeaderAnnouncesALeaseOnlyWhileItMayHaveOne(t *testing.T) {
 		for range ticks {
 			x.confirm(nil) // keeps the quorum
 			x.Tick()
-			announces = slices.ContainsFunc(x.turn(), func(m raftpb.Message) bool { return m.Vote&hintLease != 0 }) || announces
+			announces = slices.ContainsFunc(x.turn(), func(m raftmsg.Message) bool { return m.Vote&hintLease != 0 }) || announces
 		}
 		return announces
 	}
@@ -64,7 +66,7 @@ func TestAFollowerWithoutLeasesHonoursAnAnnouncedOne(t *testing.T) {
 
 	s = newSurvivors(t, 1, 3, off)
 	for _, hint := range []uint64{hintLease, 0} { // an earlier message may arrive later
-		s[0].hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(silentLeader), Term: 6, Commit: 10, Vote: hint})
+		s[0].hear(raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(silentLeader), Term: 6, Commit: 10, Vote: hint})
 	}
 	s.suspect()
 	if s.elect(DefaultElectionTicks-1) != nil {

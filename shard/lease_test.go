@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // alone is one replica of three, with the test in the place of the others.
@@ -23,7 +24,7 @@ type alone struct {
 
 func newAlone(t *testing.T) *alone {
 	x := &alone{t: t, a: ident.NewPeerID(1, 1, 1), b: ident.NewPeerID(2, 1, 1), c: ident.NewPeerID(3, 1, 1)}
-	conf := fsm.Configuration{ConfState: raftpb.ConfState{Voters: []uint64{uint64(x.a), uint64(x.b), uint64(x.c)}}}
+	conf := fsm.Configuration{ConfState: raftmsg.ConfState{Voters: []uint64{uint64(x.a), uint64(x.b), uint64(x.c)}}}
 	at := raftlog.Position{Index: 10, Term: 5}
 	var err error
 	x.Replica, err = NewReplica(Identity{1, 1, x.a}, raftlog.New(1, 1, x.a, at, conf.ConfState, 5), at, conf, 1, false, Config{
@@ -37,7 +38,7 @@ func newAlone(t *testing.T) *alone {
 }
 
 // turn lets the replica act, applies what is committed, and returns what it says.
-func (x *alone) turn() (sent []raftpb.Message) {
+func (x *alone) turn() (sent []raftmsg.Message) {
 	for range 6 {
 		var out Outbox
 		x.Ready(&out)
@@ -50,7 +51,7 @@ func (x *alone) turn() (sent []raftpb.Message) {
 		for i := range out.Applies {
 			run := &out.Applies[i]
 			last := run.Entries[len(run.Entries)-1]
-			x.Applied(run, raftlog.Position{Index: last.Index, Term: last.Term})
+			x.Applied(run, raftlog.Position{Index: last.GetIndex(), Term: last.GetTerm()})
 		}
 		for _, m := range out.Sends {
 			sent = append(sent, m.Message)
@@ -60,7 +61,7 @@ func (x *alone) turn() (sent []raftpb.Message) {
 	return sent
 }
 
-func (x *alone) hear(m raftpb.Message) []raftpb.Message {
+func (x *alone) hear(m raftmsg.Message) []raftmsg.Message {
 	m.To = uint64(x.a)
 	x.Step(1, m)
 	return x.turn()
@@ -79,9 +80,9 @@ func (x *alone) lead() {
 	x.t.Helper()
 	x.Campaign()
 	x.turn()
-	x.hear(raftpb.Message{Type: raftpb.MsgPreVoteResp, From: uint64(x.c), Term: 6})
-	x.hear(raftpb.Message{Type: raftpb.MsgVoteResp, From: uint64(x.c), Term: 6})
-	x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.c), Term: 6, Index: 12})
+	x.hear(raftmsg.Message{Type: raftpb.MsgPreVoteResp, From: uint64(x.c), Term: 6})
+	x.hear(raftmsg.Message{Type: raftpb.MsgVoteResp, From: uint64(x.c), Term: 6})
+	x.hear(raftmsg.Message{Type: raftpb.MsgAppResp, From: uint64(x.c), Term: 6, Index: 12})
 	if !x.Leads() || x.applied != 12 {
 		x.t.Fatalf("leads: %v, applied %d", x.Leads(), x.applied)
 	}
@@ -101,7 +102,7 @@ func (x *alone) read() (q *Read, round []byte) {
 }
 
 func (x *alone) confirm(round []byte) {
-	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.c), Term: 6, Context: round})
+	x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.c), Term: 6, Context: round})
 }
 
 func TestLeaseStartsWhenTheRoundIsSent(t *testing.T) {
@@ -175,8 +176,8 @@ func TestLeaderTransferEndsTheLeasePermanently(t *testing.T) {
 // request carries a later term, which makes etcd-raft forget the leader.
 func TestLeasePromiseSurvivesAHigherTerm(t *testing.T) {
 	x := newAlone(t)
-	request := raftpb.Message{Type: raftpb.MsgVote, From: uint64(x.b), Term: 7, LogTerm: 9, Index: 20}
-	votes := func(m raftpb.Message) bool {
+	request := raftmsg.Message{Type: raftpb.MsgVote, From: uint64(x.b), Term: 7, LogTerm: 9, Index: 20}
+	votes := func(m raftmsg.Message) bool {
 		for _, sent := range x.hear(m) {
 			if sent.Type == raftpb.MsgVoteResp && !sent.Reject {
 				return true
@@ -184,8 +185,8 @@ func TestLeasePromiseSurvivesAHigherTerm(t *testing.T) {
 		}
 		return false
 	}
-	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.c), Term: 6, Commit: 10})
-	x.hear(raftpb.Message{Type: raftpb.MsgPreVoteResp, From: uint64(x.b), Term: 7, Reject: true})
+	x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.c), Term: 6, Commit: 10})
+	x.hear(raftmsg.Message{Type: raftpb.MsgPreVoteResp, From: uint64(x.b), Term: 7, Reject: true})
 	for tick := range 10 {
 		if votes(request) {
 			t.Fatalf("it votes %d ticks after it heard its leader", tick)
@@ -200,8 +201,8 @@ func TestLeasePromiseSurvivesAHigherTerm(t *testing.T) {
 // The transfer target may be elected at once.
 func TestLeasePromiseDoesNotBlockATransfer(t *testing.T) {
 	x := newAlone(t)
-	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.c), Term: 6, Commit: 10})
-	sent := x.hear(raftpb.Message{
+	x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.c), Term: 6, Commit: 10})
+	sent := x.hear(raftmsg.Message{
 		Type: raftpb.MsgVote, From: uint64(x.b), Term: 7, LogTerm: 9, Index: 20, Context: []byte("CampaignTransfer"),
 	})
 	if len(sent) == 0 || sent[0].Type != raftpb.MsgVoteResp || sent[0].Reject {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // CheckAcknowledged returns an error if the heartbeat m shows that this replica has lost entries after acknowledging
@@ -14,7 +15,7 @@ import (
 // entry at m.Commit.
 //
 // After an error, do not pass m to Step. Raft would panic (P-2), or commit entries that the leader has overwritten.
-func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error {
+func (r *Replica) CheckAcknowledged(generation uint32, m *raftmsg.Message) error {
 	if m.Type != raftpb.MsgHeartbeat || m.Commit == 0 {
 		return nil
 	}
@@ -42,7 +43,7 @@ func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error 
 // The error "forked" is set if both sides have committed their conflicting entries. That can happen only if a voter
 // lost entries that it had acknowledged, and then helped to elect this leader. This replica may now have the only
 // copy of the lost entries (R39d).
-func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradicts bool, forked error) {
+func (r *Replica) CheckCommitted(generation uint32, m *raftmsg.Message) (contradicts bool, forked error) {
 	hard := r.log.HardState()
 	theirs := raftlog.Position{Index: m.Index, Term: m.LogTerm}
 	switch {
@@ -51,8 +52,8 @@ func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradi
 	case m.Type != raftpb.MsgApp:
 		return false, nil
 	case m.Index < hard.Commit && len(m.Entries) > 0:
-		e := &m.Entries[min(hard.Commit-m.Index, uint64(len(m.Entries)))-1]
-		theirs = raftlog.Position{Index: e.Index, Term: e.Term}
+		e := m.Entries[min(hard.Commit-m.Index, uint64(len(m.Entries)))-1]
+		theirs = raftlog.Position{Index: e.GetIndex(), Term: e.GetTerm()}
 	}
 	// Compare the leader's entry, "theirs", with this replica's last committed entry. Terms never decrease along a
 	// log. So the logs conflict if "theirs" has a higher term without having a higher index.
@@ -68,6 +69,6 @@ func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradi
 
 // heeds reports whether a message is addressed to this replica, and may affect it. It is false if this replica is
 // shut down, or if it or the sender was removed from the group.
-func (r *Replica) heeds(generation uint32, m *raftpb.Message) bool {
+func (r *Replica) heeds(generation uint32, m *raftmsg.Message) bool {
 	return generation == r.generation && m.To == uint64(r.id) && !r.retired && !r.removed && !r.conf.Left(ident.PeerID(m.From))
 }

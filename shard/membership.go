@@ -6,6 +6,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A membership change is applied in two places. First fsm.Machine computes the new configuration, and writes it to
@@ -19,8 +20,8 @@ func (r *Replica) reconfigure(changes []fsm.Reconfiguration) {
 	for i := range changes {
 		c := &changes[i]
 		if c.Change != nil && !r.receiving.switching() {
-			state := r.node.ApplyConfChange(*c.Change)
-			err := state.Equivalent(c.Conf.ConfState)
+			state := r.node.ApplyConfChange(c.Change.Raft())
+			err := state.Equivalent(c.Conf.Raft())
 			invariant.True(err == nil, "shard %v: raft and the machine disagree on the configuration at %d: %v", r.shard, c.Conf.Index, err)
 		}
 		r.conf = c.Conf
@@ -45,15 +46,15 @@ func (r *Replica) Join(newcomer ident.PeerID) {
 		return
 	}
 	if changes := replacement(&r.conf, newcomer); len(changes) > 0 {
-		r.propose(raftpb.ConfChangeV2{Changes: changes})
+		r.propose(raftmsg.ConfChangeV2{Changes: changes})
 	}
 }
 
 // replacement returns the membership change that swaps a store's current member for "newcomer", a replica ID on the
 // same store. It returns nil if the store has no member, or if "newcomer" is not the higher ID. A lower ID is an
 // older one, which must never return to the group (R7a).
-func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftpb.ConfChangeSingle {
-	var changes []raftpb.ConfChangeSingle
+func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftmsg.ConfChangeSingle {
+	var changes []raftmsg.ConfChangeSingle
 	kind := raftpb.ConfChangeAddLearnerNode
 	for _, member := range c.Members() {
 		if member.Store() != newcomer.Store() {
@@ -65,25 +66,25 @@ func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftpb.ConfChang
 		if c.Votes(member) {
 			kind = raftpb.ConfChangeAddNode
 		}
-		changes = append(changes, raftpb.ConfChangeSingle{Type: raftpb.ConfChangeRemoveNode, NodeID: uint64(member)})
+		changes = append(changes, raftmsg.ConfChangeSingle{Type: raftpb.ConfChangeRemoveNode, NodeID: uint64(member)})
 	}
 	if len(changes) == 0 {
 		return nil
 	}
-	return append([]raftpb.ConfChangeSingle{{Type: kind, NodeID: uint64(newcomer)}}, changes...)
+	return append([]raftmsg.ConfChangeSingle{{Type: kind, NodeID: uint64(newcomer)}}, changes...)
 }
 
 // propose proposes a membership change, and then blocks further changes for an election timeout.
 //
 // The proposal can fail silently: etcd-raft replaces it with an empty entry if the previous change is not applied yet
 // (P-7). To learn the result, callers must watch the applied configuration.
-func (r *Replica) propose(change raftpb.ConfChangeV2) {
+func (r *Replica) propose(change raftmsg.ConfChangeV2) {
 	if r.Ended() {
 		return // a split has replaced the shard by its children, so the change would have no effect (S12)
 	}
 	r.changeHold = r.changeHoldTicks
 	// The error is ignored, because the change is requested again if Raft drops the proposal.
-	_ = r.node.ProposeConfChange(change)
+	_ = r.node.ProposeConfChange(change.Raft())
 }
 
 // maybeLeaveJoint proposes to leave a joint configuration, so that an idle group does not stay in it forever.
@@ -96,6 +97,6 @@ func (r *Replica) maybeLeaveJoint() {
 		return
 	}
 	if r.leaderTerm != 0 && r.conf.Joint() {
-		r.propose(raftpb.ConfChangeV2{})
+		r.propose(raftmsg.ConfChangeV2{})
 	}
 }

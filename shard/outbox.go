@@ -3,12 +3,12 @@ package shard
 import (
 	"slices"
 
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/spare"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Outbox is the work that replicas hand to their store. Order matters. The store must write the log records in
@@ -40,7 +40,7 @@ type Outbox struct {
 type Message struct {
 	Shard      ident.ShardID
 	Generation uint32
-	raftpb.Message
+	raftmsg.Message
 }
 
 // Reply holds Raft responses that wait for a log write. Once the write is persisted, the store passes the Reply to
@@ -49,14 +49,14 @@ type Message struct {
 // With the setting raft.log=disk, persisted means synced (R31). Otherwise a write counts as persisted at once.
 type Reply struct {
 	Replica  *Replica
-	node     *raft.RawNode // the Raft node that produced the messages
-	messages []raftpb.Message
+	node     raftNode // the Raft node that produced the messages
+	messages []*raftpb.Message
 }
 
 // Vote is a vote that a replica wants to cast.
 type Vote struct {
 	Replica   *Replica
-	HardState raftpb.HardState
+	HardState raftmsg.HardState
 }
 
 // Drop removes all output of a replica that is about to be closed.

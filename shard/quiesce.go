@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // An idle group quiesces: its replicas get no ticks, so the leader sends no heartbeats and followers do not time out
@@ -90,9 +91,9 @@ func (r *Replica) MayQuiesce(generation uint32, from, to ident.PeerID, state *Qu
 //
 // The message must have no effect besides waking the leader. A pre-vote rejection is used, because it is harmless to
 // leaders of every release.
-func (r *Replica) LeaderWakeUp() (raftpb.Message, bool) {
+func (r *Replica) LeaderWakeUp() (raftmsg.Message, bool) {
 	basic := r.node.BasicStatus()
-	m := raftpb.Message{Type: raftpb.MsgPreVoteResp, From: uint64(r.id), To: basic.Lead, Term: basic.Term, Reject: true}
+	m := raftmsg.Message{Type: raftpb.MsgPreVoteResp, From: uint64(r.id), To: basic.Lead, Term: basic.Term, Reject: true}
 	return m, m.To != raft.None && m.To != m.From && !r.retired
 }
 
@@ -107,7 +108,7 @@ func (r *Replica) releaseBuffers() {
 }
 
 // isIdle reports whether nothing is pending and the whole log is applied.
-func (r *Replica) isIdle(basic *raft.BasicStatus) bool {
+func (r *Replica) isIdle(basic *basicStatus) bool {
 	last, err := r.log.LastIndex()
 	return err == nil && last == basic.Commit && r.applied == last &&
 		!r.HasWork() && len(r.commitUpdates.held) == 0 && !r.votes.waiting() && !r.writes.open() && !r.reads.open() &&

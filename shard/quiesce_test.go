@@ -3,12 +3,11 @@ package shard
 import (
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // loner is the only replica of a group, with a store that keeps and applies at
@@ -17,7 +16,7 @@ type loner struct{ *Replica }
 
 func newLoner(t *testing.T) loner {
 	id, at := ident.PeerID(replicaID(1, 1)), raftlog.Position{Index: 1, Term: 1}
-	conf := fsm.Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(id)}}}
+	conf := fsm.Configuration{Index: 1, ConfState: raftmsg.ConfState{Voters: []uint64{uint64(id)}}}
 	r, err := NewReplica(Identity{1, 1, id}, raftlog.New(1, 1, id, at, conf.ConfState, 1), at, conf, 1, true,
 		Config{Clock: func() uint64 { return 1 }})
 	if err != nil {
@@ -44,7 +43,7 @@ func (l loner) work() {
 		}
 		for i := range out.Applies {
 			last := out.Applies[i].Entries[len(out.Applies[i].Entries)-1]
-			l.Applied(&out.Applies[i], raftlog.Position{Index: last.Index, Term: last.Term})
+			l.Applied(&out.Applies[i], raftlog.Position{Index: last.GetIndex(), Term: last.GetTerm()})
 		}
 	}
 }

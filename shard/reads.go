@@ -76,9 +76,8 @@ func (q *reads) tick() {
 
 // startRound starts a read round for all queued reads.
 //
-// Each round has an ID, which Raft calls the context of the ReadIndex request. etcd-raft 3.6 matches responses to
-// rounds by this ID alone, so no ID may be reused, even for a retry. The ID consists of the replica ID and a counter
-// whose upper bits are the boot number (R12).
+// Each round has an ID, which Raft calls the context of the ReadIndex request. Raft reports a confirmed round by
+// this ID, so a retry needs a new one. The ID does not leave the replica: heartbeats carry a [readCounter] (R12).
 func (r *Replica) startRound() {
 	if !r.wantRound() {
 		return
@@ -88,7 +87,7 @@ func (r *Replica) startRound() {
 	q.queued = nil
 	q.next++
 	r.receivers.begin(r.twoFollowers(), r.config.Quickest)
-	r.node.ReadIndex(r.readContext(q.inFlight.number))
+	r.node.ReadIndex(binary.LittleEndian.AppendUint64(nil, q.inFlight.number))
 }
 
 // wantRound reports whether a read round should start. A new leader waits until it has committed an entry of its own
@@ -108,14 +107,9 @@ func (r *Replica) hasCommittedInTerm() bool {
 	return r.committedInTerm == r.leaderTerm
 }
 
-func (r *Replica) readContext(number uint64) []byte {
-	context := binary.LittleEndian.AppendUint64(make([]byte, 0, 16), uint64(r.id))
-	return binary.LittleEndian.AppendUint64(context, number)
-}
-
 // isInFlight reports whether "context" identifies the round now in flight.
 func (q *reads) isInFlight(context []byte) bool {
-	return len(context) == 16 && binary.LittleEndian.Uint64(context[8:]) == q.inFlight.number
+	return binary.LittleEndian.Uint64(context) == q.inFlight.number
 }
 
 // confirm is called when a quorum has answered a read round. The round's reads then only wait until rs.Index is

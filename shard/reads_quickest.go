@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // This file halves the number of heartbeats that read rounds need. In a group of three voters, one follower's
@@ -57,7 +58,7 @@ type roundReceivers struct {
 	// A read round often asks only one of the two followers. "held" is the unsent heartbeat for the second follower.
 	// It is sent if the first has not answered by the next tick. If no heartbeat is waiting, "held" is the zero
 	// Message.
-	held raftpb.Message
+	held raftmsg.Message
 	due  bool
 }
 
@@ -87,7 +88,7 @@ func (s *roundReceivers) end() { *s = roundReceivers{followers: s.followers, sil
 
 // The method "holds" filters outgoing messages, so that a read round goes only to the quicker of two followers. If m is
 // the round's heartbeat to the slower follower, it saves m and returns true.
-func (s *roundReceivers) holds(m *raftpb.Message) bool {
+func (s *roundReceivers) holds(m *raftmsg.Message) bool {
 	if m.Type != raftpb.MsgHeartbeat || len(m.Context) == 0 {
 		return false
 	}
@@ -117,7 +118,7 @@ func (r *Replica) twoFollowers() (followers [2]ident.PeerID) {
 }
 
 // noteResponder is called for each received message. It records which follower answers a read round first.
-func (r *Replica) noteResponder(m *raftpb.Message) {
+func (r *Replica) noteResponder(m *raftmsg.Message) {
 	if m.Type != raftpb.MsgHeartbeatResp {
 		return
 	}
@@ -127,7 +128,7 @@ func (r *Replica) noteResponder(m *raftpb.Message) {
 		return
 	}
 	s.silent[i] = false
-	if s.racing && r.reads.isInFlight(m.Context) {
+	if s.racing && r.reads.inFlight.number != 0 && r.readCounter.isAnsweredBy(m) {
 		s.racing = false
 		r.config.Quickest.note(s.followers, from)
 	}

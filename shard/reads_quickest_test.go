@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // newReading is a leader without leases whose next tick brings no periodic heartbeat.
@@ -30,7 +31,7 @@ func (x *alone) expectRound(asked ...ident.PeerID) []byte {
 
 func (x *alone) confirmBy(round []byte, followers ...ident.PeerID) {
 	for _, from := range followers {
-		x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(from), Term: 6, Context: round})
+		x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(from), Term: 6, Context: round})
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // HasWork reports whether a call of Ready would have anything to do.
@@ -70,9 +71,8 @@ func (r *Replica) handleRaftOutput(out *Outbox) {
 	for i := range rd.ReadStates {
 		r.reads.confirm(&rd.ReadStates[i])
 	}
-	for i := range rd.Messages {
-		m := &rd.Messages[i]
-		switch m.To {
+	for _, m := range rd.Messages {
+		switch m.GetTo() {
 		case raft.LocalAppendThread:
 			if m.Snapshot != nil {
 				r.install(m, out)
@@ -82,7 +82,9 @@ func (r *Replica) handleRaftOutput(out *Outbox) {
 		case raft.LocalApplyThread:
 			out.Applies = r.bind(m, out.Applies)
 		default:
-			r.send(*m, out)
+			message := raftmsg.MessageOf(m)
+			r.readCounter.send(&message)
+			r.send(message, out)
 		}
 	}
 	if rd.SoftState != nil {
@@ -100,7 +102,7 @@ func (r *Replica) handleRaftOutput(out *Outbox) {
 // Every frame includes the current commit index, because Raft allows only one uncommitted membership change. A
 // restarted replica with two such changes in its log must know that the first is committed.
 func (r *Replica) append(m *raftpb.Message, out *Outbox) {
-	hard := raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
+	hard := raftmsg.HardStateOf(m)
 	r.noteChanges(m.Entries)
 	if len(m.Entries) > 0 {
 		r.idle = 0
@@ -117,7 +119,7 @@ func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 
 // respond queues the Raft responses that must wait until the log writes in the Outbox are persisted. If the hard
 // state holds a new vote, respond also asks the store to sync that vote to disk.
-func (r *Replica) respond(hard raftpb.HardState, responses []raftpb.Message, out *Outbox) {
+func (r *Replica) respond(hard raftmsg.HardState, responses []*raftpb.Message, out *Outbox) {
 	if vote, ok := r.votes.cast(hard); ok {
 		out.Votes = append(out.Votes, Vote{Replica: r, HardState: vote})
 	}
@@ -134,7 +136,7 @@ func (r *Replica) Persisted(reply Reply, out *Outbox) {
 	}
 	for _, m := range reply.messages {
 		switch {
-		case reply.node != r.node && m.To == uint64(r.id):
+		case reply.node != r.node && m.GetTo() == uint64(r.id):
 			// Drop an "entries are persisted" message that was meant for a replaced RawNode. A removed replica
 			// replaces its RawNode when it truncates its log. The new RawNode may receive the truncated entries
 			// again, and this message would mark them as persisted too early.
@@ -148,15 +150,15 @@ func (r *Replica) Persisted(reply Reply, out *Outbox) {
 
 // deliver sends a Raft response, now that the entries and the vote on which it depends are persisted. A response to
 // the replica itself is queued for the next Ready.
-func (r *Replica) deliver(m raftpb.Message, out *Outbox) {
-	if m.To == uint64(r.id) {
+func (r *Replica) deliver(m *raftpb.Message, out *Outbox) {
+	if m.GetTo() == uint64(r.id) {
 		r.replies = append(r.replies, m)
 		return
 	}
-	r.send(m, out)
+	r.send(raftmsg.MessageOf(m), out)
 }
 
-func (r *Replica) send(m raftpb.Message, out *Outbox) {
+func (r *Replica) send(m raftmsg.Message, out *Outbox) {
 	if r.heartbeats.omits(&m) || r.receivers.holds(&m) {
 		return
 	}
@@ -198,7 +200,7 @@ func (r *Replica) stepReplies() {
 
 // VoteRecorded tells the replica that a vote from Outbox.Votes is now synced to disk. The messages that waited for
 // that are then delivered.
-func (r *Replica) VoteRecorded(v raftpb.HardState, out *Outbox) {
+func (r *Replica) VoteRecorded(v raftmsg.HardState, out *Outbox) {
 	if r.retired {
 		return
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A replica that has applied its own removal applies no later entry and serves no request (R23). But it keeps voting
@@ -46,13 +47,13 @@ func (r *Replica) handleRemoval(run *Apply) {
 		return
 	}
 	r.logTruncated, r.replies = true, nil
-	r.votes.behind = slices.DeleteFunc(r.votes.behind, func(m raftpb.Message) bool { return m.To == uint64(r.id) })
+	r.votes.behind = slices.DeleteFunc(r.votes.behind, func(m *raftpb.Message) bool { return m.GetTo() == uint64(r.id) })
 	invariant.NoError(r.startRaft(), "restart raft after removal")
 }
 
 // clampCommit lowers a heartbeat's commit index to the end of the log, if this replica was removed from its group. A
 // removed replica may have truncated its log, and Raft panics on a commit index beyond the end of the log.
-func (r *Replica) clampCommit(m *raftpb.Message) {
+func (r *Replica) clampCommit(m *raftmsg.Message) {
 	if !r.removed || m.Type != raftpb.MsgHeartbeat {
 		return
 	}

@@ -8,17 +8,18 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A replica loses an election, receives the winner's entries and is removed. The leader has
 // not applied the removal yet, and commits entries that the replica has dropped.
 func TestARemovedReplicaClampsTheCommitIndex(t *testing.T) {
 	me, leader := ident.PeerID(replicaID(1, 1)), replicaID(2, 1)
-	before := fsm.Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(me), leader}}}
-	after := fsm.Configuration{Index: 2, ConfState: raftpb.ConfState{Voters: []uint64{leader}}, Departed: []ident.PeerID{me}}
+	before := fsm.Configuration{Index: 1, ConfState: raftmsg.ConfState{Voters: []uint64{uint64(me), leader}}}
+	after := fsm.Configuration{Index: 2, ConfState: raftmsg.ConfState{Voters: []uint64{leader}}, Departed: []ident.PeerID{me}}
 	at := raftlog.Position{Index: 1, Term: 1}
 	log := raftlog.New(1, 1, me, at, before.ConfState, 1)
-	log.Append(raftpb.HardState{Term: 2, Vote: uint64(me), Commit: 2}, []raftpb.Entry{{Index: 2, Term: 2}, {Index: 3, Term: 2}})
+	log.Append(raftmsg.HardState{Term: 2, Vote: uint64(me), Commit: 2}, raftmsg.Entries{{Index: 2, Term: 2}, {Index: 3, Term: 2}}.Raft())
 	r, err := NewReplica(Identity{1, 1, me}, log, at, before, 1, true, Config{Clock: func() uint64 { return 1 }})
 	if err != nil {
 		t.Fatal(err)
@@ -27,7 +28,7 @@ func TestARemovedReplicaClampsTheCommitIndex(t *testing.T) {
 	if last, _ := log.LastIndex(); !r.Status().Removed || last != 2 {
 		t.Fatalf("removed: %v, and the log ends at %d", r.Status().Removed, last)
 	}
-	r.Step(1, raftpb.Message{Type: raftpb.MsgHeartbeat, From: leader, To: uint64(me), Term: 2, Commit: 3})
+	r.Step(1, raftmsg.Message{Type: raftpb.MsgHeartbeat, From: leader, To: uint64(me), Term: 2, Commit: 3})
 	if commit := r.Status().Commit; commit != 2 {
 		t.Errorf("it takes %d for committed", commit)
 	}
@@ -37,18 +38,18 @@ func TestARemovedReplicaClampsTheCommitIndex(t *testing.T) {
 // must not count for the new copies.
 func TestARemovedReplicaIgnoresTheSyncOfTruncatedEntries(t *testing.T) {
 	me, leader := ident.PeerID(replicaID(1, 1)), replicaID(2, 1)
-	before := fsm.Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(me), leader}}}
-	after := fsm.Configuration{Index: 2, ConfState: raftpb.ConfState{Voters: []uint64{leader}}, Departed: []ident.PeerID{me}}
+	before := fsm.Configuration{Index: 1, ConfState: raftmsg.ConfState{Voters: []uint64{uint64(me), leader}}}
+	after := fsm.Configuration{Index: 2, ConfState: raftmsg.ConfState{Voters: []uint64{leader}}, Departed: []ident.PeerID{me}}
 	at := raftlog.Position{Index: 1, Term: 1}
 	log := raftlog.New(1, 1, me, at, before.ConfState, 1)
-	log.Append(raftpb.HardState{Term: 2, Vote: uint64(me), Commit: 2}, []raftpb.Entry{{Index: 2, Term: 2}})
+	log.Append(raftmsg.HardState{Term: 2, Vote: uint64(me), Commit: 2}, raftmsg.Entries{{Index: 2, Term: 2}}.Raft())
 	r, err := NewReplica(Identity{1, 1, me}, log, at, before, 1, true, Config{Clock: func() uint64 { return 1 }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	late := raftpb.Message{
+	late := raftmsg.Message{
 		Type: raftpb.MsgApp, From: leader, To: uint64(me), Term: 2, Index: 2, LogTerm: 2, Commit: 3,
-		Entries: []raftpb.Entry{{Index: 3, Term: 2}},
+		Entries: raftmsg.Entries{{Index: 3, Term: 2}}.Raft(),
 	}
 	r.Step(1, late)
 	var syncing, out Outbox

@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Replica runs Raft for one member of a shard; fsm.Machine applies the committed entries. A Replica belongs to one
@@ -42,7 +43,7 @@ type Replica struct {
 	id         ident.PeerID
 
 	log  *raftlog.Log
-	node *raft.RawNode
+	node raftNode
 	// leaderTerm is the term in which this replica leads, 0 while it does not.
 	leaderTerm uint64
 	leader     ident.PeerID
@@ -73,9 +74,10 @@ type Replica struct {
 	votes  votes
 	// replies holds the messages with which this replica tells its own Raft node that entries are persisted. The next
 	// Ready delivers them.
-	replies       []raftpb.Message
+	replies       []*raftpb.Message
 	commitUpdates commitUpdates
 	heartbeats    heartbeats
+	readCounter   readCounter
 	receivers     roundReceivers
 	ends          logEnds
 	replicated    replicated
@@ -163,7 +165,7 @@ func (r *Replica) startRaft() error {
 	if err != nil {
 		return fmt.Errorf("start replica %v of shard %v: %w", r.id, r.shard, err)
 	}
-	r.node = node
+	r.node = raftNode{node}
 	return nil
 }
 
@@ -204,7 +206,7 @@ func (r *Replica) Unreachable(peer ident.PeerID) { r.node.ReportUnreachable(uint
 
 // Step handles a message from a peer. It reports whether the message was addressed to this
 // replica, which RawNode does not check (P-6). Messages from removed replicas are dropped.
-func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
+func (r *Replica) Step(generation uint32, m raftmsg.Message) bool {
 	if generation != r.generation || m.To != uint64(r.id) || !fromPeer(m.Type) {
 		return false
 	}
@@ -216,8 +218,8 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 		return true
 	}
 	r.clampCommit(&m)
-	// The error is ignored. RawNode refuses only stale messages, and Raft resends anything that is still needed.
-	_ = r.node.Step(m)
+	r.readCounter.dropUnsent(&m)
+	r.node.stepPeer(&m)
 	r.heard(&m)
 	r.noteResponder(&m)
 	r.wakeOn(m.Type)
@@ -231,8 +233,8 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 // fromPeer reports whether a replica accepts this type of message from its peers. The most important refusals are:
 //   - MsgProp: a proposal would be applied twice if the network duplicated it (P-15). It would also lack a proposal
 //     ID from the leader.
-//   - MsgReadIndex: a former leader could forward its own request, and the new leader would reuse that read round's
-//     ID (R12).
+//   - MsgReadIndex: a former leader could forward its own request, and would then serve reads although it no longer
+//     leads (R12).
 //   - MsgSnap: a snapshot must arrive with its data, through Restore.
 func fromPeer(t raftpb.MessageType) bool {
 	switch t {
@@ -249,7 +251,7 @@ func fromPeer(t raftpb.MessageType) bool {
 // That leader may win the new term before the message arrives. Raft would then read the message as an acknowledgement
 // of index 0, which is below the start of the log. Replication to the follower would be stuck for the rest of the
 // term.
-func (r *Replica) isTermOnlyResponse(m *raftpb.Message) bool {
+func (r *Replica) isTermOnlyResponse(m *raftmsg.Message) bool {
 	return m.Type == raftpb.MsgAppResp && m.Index == 0 && !m.Reject &&
 		r.log.Base().Index > 0 && m.Term == r.node.BasicStatus().Term
 }
@@ -298,7 +300,7 @@ func (r *Replica) Applied(run *Apply, at raftlog.Position) {
 	// them gone.
 	for _, m := range run.reply {
 		// m acknowledges a whole batch of committed entries to Raft. The batch may be applied in several steps, so
-		// limit m to the entries of this step.
+		// limit m to the entries of this step. The steps share m, but Raft does not keep it.
 		m.Entries = run.Entries
 		_ = r.node.Step(m)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // replicaID is the n-th replica ID of a store.
@@ -25,12 +26,12 @@ func TestABoundaryCommandIsAloneInItsEntryAndItsRun(t *testing.T) {
 	var w writes
 	raise := &fsm.Proposal{Command: command.Command{Kind: command.RaiseLevel, Number: int64(level.Replicated)}}
 	w.queued = []*fsm.Proposal{putProposal(), putProposal(), raise, putProposal(), putProposal()}
-	var entries []raftpb.Entry
+	var entries []*raftpb.Entry
 	var formats []byte
 	for len(w.queued) > 0 {
 		proposals, _, bytes := w.nextBatch(0, 0)
 		data := fsm.EncodeEntry(command.Header{Proposer: 1, Count: len(proposals)}, proposals, bytes)
-		entries, formats = append(entries, raftpb.Entry{Data: data}), append(formats, data[0])
+		entries, formats = append(entries, raftmsg.Entry{Data: data}.Raft()), append(formats, data[0])
 	}
 	if !slices.Equal(formats, []byte{2, 3, 2}) {
 		t.Fatalf("entries of the formats %v", formats)
@@ -46,14 +47,14 @@ func TestABoundaryCommandIsAloneInItsEntryAndItsRun(t *testing.T) {
 }
 
 // reconfiguring is an applied run that has changed the configuration.
-func reconfiguring(change *raftpb.ConfChangeV2, conf fsm.Configuration) *Apply {
+func reconfiguring(change *raftmsg.ConfChangeV2, conf fsm.Configuration) *Apply {
 	return &Apply{Run: fsm.Run{Changes: []fsm.Reconfiguration{{Change: change, Conf: conf}}}}
 }
 
 func TestCommitIndexIsWrittenWithTheNextEntry(t *testing.T) {
 	x := newReplicating(t)
 	x.put()
-	x.Step(1, raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), To: uint64(x.a), Term: 6, Index: 13})
+	x.Step(1, raftmsg.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), To: uint64(x.a), Term: 6, Index: 13})
 	var out Outbox
 	x.Ready(&out)
 	if len(out.Applies) != 1 || len(out.Frames) > 0 {
@@ -61,7 +62,7 @@ func TestCommitIndexIsWrittenWithTheNextEntry(t *testing.T) {
 	}
 	x.Propose(putProposal())
 	x.Ready(&out)
-	if want := (raftpb.HardState{Term: 6, Vote: uint64(x.a), Commit: 13}); len(out.Frames) != 1 || out.Frames[0].HardState != want {
+	if want := (raftmsg.HardState{Term: 6, Vote: uint64(x.a), Commit: 13}); len(out.Frames) != 1 || out.Frames[0].HardState != want {
 		t.Errorf("the next entry gives the frames %+v, want one with %+v", out.Frames, want)
 	}
 }

@@ -1,6 +1,10 @@
 package shard
 
-import "go.etcd.io/raft/v3/raftpb"
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/shard/raftmsg"
+)
 
 // The type "replicated" tracks the highest log index that every member has received. Replicas use this index to
 // decide which old entries they can drop.
@@ -22,7 +26,7 @@ type replicated struct {
 // synced too.
 func (p *replicated) synced() uint64 { return min(p.index, p.earlier[0]) }
 
-func (p *replicated) send(m *raftpb.Message) {
+func (p *replicated) send(m *raftmsg.Message) {
 	switch m.Type {
 	case raftpb.MsgHeartbeat:
 		m.Index = p.index
@@ -31,7 +35,7 @@ func (p *replicated) send(m *raftpb.Message) {
 	}
 }
 
-func (p *replicated) receive(m *raftpb.Message) {
+func (p *replicated) receive(m *raftmsg.Message) {
 	switch {
 	case m.Type == raftpb.MsgHeartbeat:
 		p.index = m.Index

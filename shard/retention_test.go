@@ -9,19 +9,20 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // withLog is a replica at index 1 whose log has committed so many entries more.
 func withLog(t *testing.T, entries, bytesEach int) *Replica {
 	t.Helper()
 	id, at := ident.PeerID(replicaID(1, 1)), raftlog.Position{Index: 1, Term: 1}
-	conf := fsm.Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(id), replicaID(2, 1)}}}
+	conf := fsm.Configuration{Index: 1, ConfState: raftmsg.ConfState{Voters: []uint64{uint64(id), replicaID(2, 1)}}}
 	log := raftlog.New(1, 1, id, at, conf.ConfState, 1)
-	all := make([]raftpb.Entry, entries)
+	all := make([]*raftpb.Entry, entries)
 	for i := range all {
-		all[i] = raftpb.Entry{Index: uint64(i + 2), Term: 1, Data: bytes.Repeat([]byte("x"), bytesEach)}
+		all[i] = raftmsg.Entry{Index: uint64(i + 2), Term: 1, Data: bytes.Repeat([]byte("x"), bytesEach)}.Raft()
 	}
-	log.Append(raftpb.HardState{Term: 1, Commit: uint64(entries + 1)}, all)
+	log.Append(raftmsg.HardState{Term: 1, Commit: uint64(entries + 1)}, all)
 	r, err := NewReplica(Identity{1, 1, id}, log, at, conf, 1, true, Config{Clock: func() uint64 { return 1 }})
 	if err != nil {
 		t.Fatal(err)
@@ -92,8 +93,8 @@ func TestCommittedEntriesAreAppliedInBoundedRuns(t *testing.T) {
 	next := uint64(2)
 	for i := range out.Applies {
 		run := &out.Applies[i]
-		if run.Entries[0].Index != next || run.Bytes() != len(run.Entries)*each || run.Bytes() > runBytes {
-			t.Fatalf("run %d begins with %d and has %d entries, %d bytes", i, run.Entries[0].Index, len(run.Entries), run.Bytes())
+		if run.Entries[0].GetIndex() != next || run.Bytes() != len(run.Entries)*each || run.Bytes() > runBytes {
+			t.Fatalf("run %d begins with %d and has %d entries, %d bytes", i, run.Entries[0].GetIndex(), len(run.Entries), run.Bytes())
 		}
 		next += uint64(len(run.Entries))
 		r.Applied(run, raftlog.Position{Index: next - 1, Term: 1})
@@ -109,13 +110,13 @@ func TestCommittedEntriesAreAppliedInBoundedRuns(t *testing.T) {
 // A log retains the entries whose applied state a power loss could undo (R28).
 func TestLogIsNotCompactedAboveTheDurableState(t *testing.T) {
 	id := ident.PeerID(replicaID(1, 1))
-	conf := fsm.Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(id)}}}
+	conf := fsm.Configuration{Index: 1, ConfState: raftmsg.ConfState{Voters: []uint64{uint64(id)}}}
 	log := raftlog.New(1, 1, id, raftlog.Position{Index: 1, Term: 1}, conf.ConfState, 1)
-	entries := make([]raftpb.Entry, 20)
+	entries := make([]*raftpb.Entry, 20)
 	for i := range entries {
-		entries[i] = raftpb.Entry{Index: uint64(i + 2), Term: 1, Data: []byte("x")}
+		entries[i] = raftmsg.Entry{Index: uint64(i + 2), Term: 1, Data: []byte("x")}.Raft()
 	}
-	log.Append(raftpb.HardState{Term: 1, Commit: 21}, entries)
+	log.Append(raftmsg.HardState{Term: 1, Commit: 21}, entries)
 	r, err := NewReplica(Identity{1, 1, id}, log, raftlog.Position{Index: 1, Term: 1}, conf, 1, true, Config{Clock: func() uint64 { return 1 }})
 	if err != nil {
 		t.Fatal(err)

@@ -3,23 +3,22 @@ package shard
 import (
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A single voter restarts with a committed, visible entry above its persisted commit index.
 // etcd-raft would confirm a read at the old index, so the read must wait.
 func TestSingleVoterReadsWaitForTheTermsFirstEntry(t *testing.T) {
 	id := ident.NewPeerID(1, 1, 1)
-	conf := fsm.Configuration{ConfState: raftpb.ConfState{Voters: []uint64{uint64(id)}}}
+	conf := fsm.Configuration{ConfState: raftmsg.ConfState{Voters: []uint64{uint64(id)}}}
 	at := raftlog.Position{Index: 10, Term: 5}
 	log, err := raftlog.Restore(raftlog.Persisted{
 		Shard: 1, Generation: 1, Peer: id, Base: at,
-		HardState: raftpb.HardState{Term: 5, Vote: uint64(id), Commit: 10},
-		Entries:   []raftpb.Entry{{Index: 11, Term: 5}},
+		HardState: raftmsg.HardState{Term: 5, Vote: uint64(id), Commit: 10},
+		Entries:   raftmsg.Entries{{Index: 11, Term: 5}}.Raft(),
 	}, at, conf.ConfState, 5)
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A follower gets a snapshot if it needs entries that are neither in memory nor spilled. Raft decides when to send
@@ -33,7 +34,7 @@ type Staged struct {
 	Generation uint32
 	// Message is Raft's MsgSnap. Its metadata describes the received data, which may be newer than the snapshot that
 	// Raft first requested (R25).
-	Message raftpb.Message
+	Message raftmsg.Message
 	// Owner lets the caller attach its own data to the snapshot.
 	Owner any
 }
@@ -153,11 +154,11 @@ func (c *incomingSnapshot) switching() bool { return c.held != nil }
 
 // Offer returns a MsgSnap with which to initialize a new replica, without waiting for Raft to request a snapshot. It
 // also keeps the log entries after the snapshot from being dropped, so that the new replica can catch up.
-func (r *Replica) Offer(to ident.PeerID) raftpb.Message {
+func (r *Replica) Offer(to ident.PeerID) raftmsg.Message {
 	r.sending.begin(to, r.applied)
-	return raftpb.Message{
+	return raftmsg.Message{
 		Type: raftpb.MsgSnap, From: uint64(r.id), To: uint64(to), Term: r.node.BasicStatus().Term,
-		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: r.applied}},
+		Snapshot: &raftmsg.Snapshot{Metadata: raftmsg.SnapshotMetadata{Index: r.applied}},
 	}
 }
 
@@ -188,7 +189,7 @@ func (r *Replica) Restore(s *Staged) bool {
 // change.
 func (r *Replica) decide() {
 	if s := r.receiving.staged; s != nil {
-		_ = r.node.Step(s.Message)
+		r.node.stepPeer(&s.Message)
 	}
 }
 
@@ -203,12 +204,12 @@ func (r *Replica) ReservesLog() bool { return len(r.sending) > 0 && !r.spill.acc
 // Reached handles the offer of a snapshot whose index this replica has already applied. It installs nothing, but
 // makes Raft tell the leader how far the replica has got. Without that response, a leader with an outdated view of
 // this replica would offer the snapshot forever.
-func (r *Replica) Reached(generation uint32, m raftpb.Message) {
+func (r *Replica) Reached(generation uint32, m raftmsg.Message) {
 	if generation != r.generation || m.To != uint64(r.id) || m.Type != raftpb.MsgSnap || m.Snapshot == nil ||
 		m.Snapshot.Metadata.Index > r.applied || r.receiving.switching() {
 		return
 	}
-	_ = r.node.Step(m)
+	r.node.stepPeer(&m)
 }
 
 // discard moves a snapshot that Raft has ignored to out.Discarded. Raft ignores a snapshot if the snapshot is stale
@@ -224,10 +225,9 @@ func (r *Replica) discard(out *Outbox) {
 // It is set aside until the install is done.
 func (r *Replica) install(m *raftpb.Message, out *Outbox) {
 	s := r.receiving.staged
-	invariant.True(s != nil && s.Message.Snapshot.Metadata.Index == m.Snapshot.Metadata.Index,
+	invariant.True(s != nil && s.Message.Snapshot.Metadata.Index == m.Snapshot.GetMetadata().GetIndex(),
 		"shard %v: raft installs a snapshot that is not staged", r.shard)
-	held := *m
-	r.receiving = incomingSnapshot{held: &held, installing: s}
+	r.receiving = incomingSnapshot{held: m, installing: s}
 	out.Installs = append(out.Installs, Install{Replica: r, Staged: s})
 }
 
@@ -242,10 +242,10 @@ func (r *Replica) Installed(conf fsm.Configuration, out *Outbox) {
 	r.durable = at.Index
 	r.conf = conf
 	r.noteVoters()
-	hard := raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
+	hard := raftmsg.HardStateOf(m)
 	out.Frames = append(out.Frames, r.log.Install(at, conf.ConfState, hard))
 	if len(m.Entries) > 0 {
-		out.Frames = append(out.Frames, r.log.Append(raftpb.HardState{}, m.Entries))
+		out.Frames = append(out.Frames, r.log.Append(raftmsg.HardState{}, m.Entries))
 	}
 	r.respond(hard, m.Responses, out)
 }

@@ -9,39 +9,40 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A follower receives a snapshot while its applier holds a configuration change. Raft already
 // uses the snapshot's configuration and must not see the older change.
 func TestConfChangeAppliedDuringSnapshotInstallSkipsRaft(t *testing.T) {
 	me, other, third := ident.PeerID(replicaID(1, 1)), replicaID(2, 1), replicaID(3, 1)
-	before := fsm.Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(me), other}}}
-	after := fsm.Configuration{Index: 3, ConfState: raftpb.ConfState{Voters: []uint64{uint64(me), other, third}}}
+	before := fsm.Configuration{Index: 1, ConfState: raftmsg.ConfState{Voters: []uint64{uint64(me), other}}}
+	after := fsm.Configuration{Index: 3, ConfState: raftmsg.ConfState{Voters: []uint64{uint64(me), other, third}}}
 	at := raftlog.Position{Index: 1, Term: 1}
 	r, err := NewReplica(Identity{1, 1, me}, raftlog.New(1, 1, me, at, before.ConfState, 1), at, before, 1, true,
 		Config{Clock: func() uint64 { return 1 }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	staged := &Staged{Generation: 1, Message: raftpb.Message{
+	staged := &Staged{Generation: 1, Message: raftmsg.Message{
 		Type: raftpb.MsgSnap, From: other, To: uint64(me), Term: 1,
-		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 9, Term: 1, ConfState: after.ConfState}},
+		Snapshot: &raftmsg.Snapshot{Metadata: raftmsg.SnapshotMetadata{Index: 9, Term: 1, ConfState: after.ConfState}},
 	}}
 	if !r.Restore(staged) {
 		t.Fatal("the state is refused")
 	}
 	// One change is applied before raft decides, which hears of it, and one
 	// while the replica switches, which it knows already.
-	joint := raftpb.ConfChangeV2{Transition: raftpb.ConfChangeTransitionJointExplicit, Changes: []raftpb.ConfChangeSingle{{NodeID: third}}}
-	entered := raftpb.ConfState{Voters: after.Voters, VotersOutgoing: before.Voters}
+	joint := raftmsg.ConfChangeV2{Transition: raftpb.ConfChangeTransitionJointExplicit, Changes: []raftmsg.ConfChangeSingle{{NodeID: third}}}
+	entered := raftmsg.ConfState{Voters: after.Voters, VotersOutgoing: before.Voters}
 	r.Applied(reconfiguring(&joint, fsm.Configuration{Index: 2, ConfState: entered}), raftlog.Position{Index: 2, Term: 1})
 	var out Outbox
 	r.Ready(&out)
 	if len(out.Installs) != 1 || !r.Switching() {
 		t.Fatalf("%d installs, switching: %v", len(out.Installs), r.Switching())
 	}
-	r.Applied(reconfiguring(&raftpb.ConfChangeV2{}, after), raftlog.Position{Index: 3, Term: 1})
-	if err := r.conf.Equivalent(after.ConfState); err != nil {
+	r.Applied(reconfiguring(&raftmsg.ConfChangeV2{}, after), raftlog.Position{Index: 3, Term: 1})
+	if err := r.conf.Raft().Equivalent(after.Raft()); err != nil {
 		t.Error(err)
 	}
 	r.Installed(after, &out)
@@ -54,16 +55,16 @@ func TestConfChangeAppliedDuringSnapshotInstallSkipsRaft(t *testing.T) {
 func TestSnapshotIsAcknowledgedOnlyAfterItsInstall(t *testing.T) {
 	x := newAlone(t)
 	index := x.log.Last().Index + 10
-	staged := &Staged{Generation: x.generation, Message: raftpb.Message{
+	staged := &Staged{Generation: x.generation, Message: raftmsg.Message{
 		Type: raftpb.MsgSnap, From: uint64(x.b), To: uint64(x.id), Term: 6,
-		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: index, Term: 6, ConfState: x.conf.ConfState}},
+		Snapshot: &raftmsg.Snapshot{Metadata: raftmsg.SnapshotMetadata{Index: index, Term: 6, ConfState: x.conf.ConfState}},
 	}}
 	if !x.Restore(staged) {
 		t.Fatal("the snapshot is refused")
 	}
 	acknowledges := func(out *Outbox) bool {
 		return slices.ContainsFunc(out.Replies, func(r Reply) bool {
-			return slices.ContainsFunc(r.messages, func(m raftpb.Message) bool { return m.Type == raftpb.MsgAppResp && m.Index == index })
+			return slices.ContainsFunc(r.messages, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgAppResp && m.GetIndex() == index })
 		})
 	}
 	var before, after Outbox

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Raft may pursue a transfer for longer than the replica does, and drops proposals meanwhile.
@@ -27,7 +28,7 @@ func TestAStepOfASplitThatRaftDroppedIsProposedAgain(t *testing.T) {
 		t.Fatal("Raft has accepted a proposal during a transfer")
 	}
 	for x.Leads() && x.node.BasicStatus().LeadTransferee != 0 {
-		x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.c), Term: x.Term()})
+		x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.c), Term: x.Term()})
 		x.ticks(1)
 	}
 	if !propose() {

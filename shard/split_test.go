@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 func TestProposingTheEndGivesUpTheLeaseForTheTerm(t *testing.T) {
@@ -41,8 +42,8 @@ func TestTheCommitOfTheEndIsSentAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	x.turn()
-	sent := x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.c), Term: 6, Index: 13})
-	if !slices.ContainsFunc(sent, func(m raftpb.Message) bool { return m.To == uint64(x.c) && m.Commit == 13 }) {
+	sent := x.hear(raftmsg.Message{Type: raftpb.MsgAppResp, From: uint64(x.c), Term: 6, Index: 13})
+	if !slices.ContainsFunc(sent, func(m raftmsg.Message) bool { return m.To == uint64(x.c) && m.Commit == 13 }) {
 		t.Errorf("it sends %v", sent)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Status is a point-in-time description of a replica.
@@ -65,17 +66,17 @@ func (r *Replica) LogBytes() int { return r.log.Bytes() }
 func (r *Replica) Image() raftlog.Frame { return r.log.Image() }
 
 // Tail returns the hard state and the entries after an applied position.
-func (r *Replica) Tail(applied raftlog.Position) (raftpb.HardState, []raftpb.Entry) {
+func (r *Replica) Tail(applied raftlog.Position) (raftmsg.HardState, []*raftpb.Entry) {
 	return r.log.Tail(applied)
 }
 
 // Unapplied returns the entries that the replica has not seen applied, committed or not, and the position that they
 // follow. The slice is valid until the log changes.
-func (r *Replica) Unapplied() (after raftlog.Position, entries []raftpb.Entry) {
+func (r *Replica) Unapplied() (after raftlog.Position, entries []*raftpb.Entry) {
 	after = r.log.Base()
 	_, entries = r.log.Tail(after)
-	for len(entries) > 0 && entries[0].Index <= r.applied {
-		after, entries = raftlog.Position{Index: entries[0].Index, Term: entries[0].Term}, entries[1:]
+	for len(entries) > 0 && entries[0].GetIndex() <= r.applied {
+		after, entries = raftlog.Position{Index: entries[0].GetIndex(), Term: entries[0].GetTerm()}, entries[1:]
 	}
 	return after, entries
 }

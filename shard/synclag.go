@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // SyncLag measures how long acknowledged writes remain unsynced on a majority of the voters (R52). The leader may
@@ -119,13 +120,13 @@ func (l *SyncLag) ofMajority(index func(followerReport) uint64) uint64 {
 	return indexes[(len(indexes)-1)/2]
 }
 
-func isResponseToLeader(m *raftpb.Message) bool {
+func isResponseToLeader(m *raftmsg.Message) bool {
 	return m.Type == raftpb.MsgAppResp || m.Type == raftpb.MsgHeartbeatResp
 }
 
 // The method "send" adds this follower's [followerReport] to a response to the leader. It stores each index plus 1,
 // because 0 means "not reported". Older releases always send 0.
-func (l *SyncLag) send(m *raftpb.Message) {
+func (l *SyncLag) send(m *raftmsg.Message) {
 	if !isResponseToLeader(m) {
 		return
 	}
@@ -139,7 +140,7 @@ func (l *SyncLag) send(m *raftpb.Message) {
 //
 // Older releases report no index, and count as up to date. Otherwise an upgrade would block writes, because a
 // leader holds writes back while its followers lag.
-func (l *SyncLag) receive(m *raftpb.Message) {
+func (l *SyncLag) receive(m *raftmsg.Message) {
 	if !isResponseToLeader(m) {
 		return
 	}

@@ -1,6 +1,10 @@
 package shard
 
-import "go.etcd.io/raft/v3/raftpb"
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/shard/raftmsg"
+)
 
 // leaderSyncs tells followers up to which log index their leader has synced to disk. The index travels in heartbeats,
 // in the otherwise unused field RejectHint.
@@ -16,13 +20,13 @@ type leaderSyncs struct {
 	received, taken uint64
 }
 
-func (s *leaderSyncs) send(m *raftpb.Message, durable uint64) {
+func (s *leaderSyncs) send(m *raftmsg.Message, durable uint64) {
 	if m.Type == raftpb.MsgHeartbeat {
 		m.RejectHint, s.sent = durable, durable
 	}
 }
 
-func (s *leaderSyncs) receive(m *raftpb.Message) {
+func (s *leaderSyncs) receive(m *raftmsg.Message) {
 	if m.Type == raftpb.MsgHeartbeat {
 		s.received = max(s.received, m.RejectHint)
 	}

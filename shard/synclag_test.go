@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // leaderOfFive has answered entry 10 at 0 ms and entry 20 at 500 ms.
@@ -19,25 +21,25 @@ func leaderOfFive() *SyncLag {
 	return &r.syncLag
 }
 
-func reportOf(follower, durable uint64) *raftpb.Message {
-	m := &raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: follower}
+func reportOf(follower, durable uint64) *raftmsg.Message {
+	m := &raftmsg.Message{Type: raftpb.MsgHeartbeatResp, From: follower}
 	(&SyncLag{replica: &Replica{durable: durable}}).send(m)
 	return m
 }
 
 func TestTheSyncLagIsTheAgeOfTheOldestWriteThatAMajorityLacks(t *testing.T) {
-	ofOldRelease := &raftpb.Message{Type: raftpb.MsgAppResp, From: 3}
+	ofOldRelease := &raftmsg.Message{Type: raftpb.MsgAppResp, From: 3}
 	for name, c := range map[string]struct {
-		reports []*raftpb.Message
+		reports []*raftmsg.Message
 		// exceededFrom is the first time at which a limit of 1,000 ms is exceeded; zero for never.
 		exceededFrom uint64
 	}{
 		"no reports":                      {nil, 1001},
-		"one follower has synced":         {[]*raftpb.Message{reportOf(2, 20), reportOf(3, 9)}, 1001},
-		"a learner does not count":        {[]*raftpb.Message{reportOf(2, 20), reportOf(6, 20)}, 1001},
-		"two have synced the first":       {[]*raftpb.Message{reportOf(2, 20), reportOf(3, 19)}, 1501},
-		"two have synced all":             {[]*raftpb.Message{reportOf(2, 20), reportOf(3, 20)}, 0},
-		"an old release counts as synced": {[]*raftpb.Message{reportOf(2, 20), ofOldRelease}, 0},
+		"one follower has synced":         {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 9)}, 1001},
+		"a learner does not count":        {[]*raftmsg.Message{reportOf(2, 20), reportOf(6, 20)}, 1001},
+		"two have synced the first":       {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 19)}, 1501},
+		"two have synced all":             {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 20)}, 0},
+		"an old release counts as synced": {[]*raftmsg.Message{reportOf(2, 20), ofOldRelease}, 0},
 	} {
 		lag := leaderOfFive()
 		for _, m := range c.reports {
@@ -53,7 +55,7 @@ func TestTheSyncLagIsTheAgeOfTheOldestWriteThatAMajorityLacks(t *testing.T) {
 
 func TestALeaderKnowsWhatAMajorityHasApplied(t *testing.T) {
 	lag := leaderOfFive()
-	report := func(m raftpb.Message, applied uint64) {
+	report := func(m raftmsg.Message, applied uint64) {
 		(&SyncLag{replica: &Replica{applied: applied}}).send(&m)
 		if m.Reject && m.RejectHint != 99 {
 			t.Errorf("Raft's hint has become %d", m.RejectHint)
@@ -66,12 +68,12 @@ func TestALeaderKnowsWhatAMajorityHasApplied(t *testing.T) {
 			t.Errorf("%s: got %d, want %d, and the first write to be awaited below 10", why, got, index)
 		}
 	}
-	report(raftpb.Message{Type: raftpb.MsgAppResp, From: 2}, 20)
-	report(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: 3}, 9)
+	report(raftmsg.Message{Type: raftpb.MsgAppResp, From: 2}, 20)
+	report(raftmsg.Message{Type: raftpb.MsgHeartbeatResp, From: 3}, 9)
 	want("the slower of two", 9)
-	report(raftpb.Message{Type: raftpb.MsgAppResp, From: 3, Reject: true, RejectHint: 99}, 15)
+	report(raftmsg.Message{Type: raftpb.MsgAppResp, From: 3, Reject: true, RejectHint: 99}, 15)
 	want("a rejection reports nothing", 9)
-	lag.receive(&raftpb.Message{Type: raftpb.MsgAppResp, From: 4})
+	lag.receive(&raftmsg.Message{Type: raftpb.MsgAppResp, From: 4})
 	want("an old release counts as up to date", 20)
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // In one turn a vote makes A lead in term 6, and B's answer to a heartbeat of
@@ -15,7 +16,7 @@ import (
 // answer that agrees up to index 0.
 func TestATermOnlyResponseDoesNotResetProgress(t *testing.T) {
 	a, b, c := ident.NewPeerID(1, 1, 1), ident.NewPeerID(2, 1, 1), ident.NewPeerID(3, 1, 1)
-	conf := fsm.Configuration{ConfState: raftpb.ConfState{Voters: []uint64{uint64(a), uint64(b), uint64(c)}}}
+	conf := fsm.Configuration{ConfState: raftmsg.ConfState{Voters: []uint64{uint64(a), uint64(b), uint64(c)}}}
 	at := raftlog.Position{Index: 10, Term: 5}
 	log := raftlog.New(1, 1, a, at, conf.ConfState, 5)
 	r, err := NewReplica(Identity{1, 1, a}, log, at, conf, 1, false, Config{Clock: func() uint64 { return 1 }})
@@ -36,7 +37,7 @@ func TestATermOnlyResponseDoesNotResetProgress(t *testing.T) {
 		}
 	}
 	from := func(peer ident.PeerID, kind raftpb.MessageType) {
-		r.Step(1, raftpb.Message{Type: kind, From: uint64(peer), To: uint64(a), Term: 6})
+		r.Step(1, raftmsg.Message{Type: kind, From: uint64(peer), To: uint64(a), Term: 6})
 	}
 	r.Campaign()
 	ready()

@@ -8,12 +8,13 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // answeredTick passes a tick, and lets the followers respond to its heartbeats.
 func (x *alone) answeredTick() {
 	for _, from := range receivers(x.tick(), raftpb.MsgHeartbeat) {
-		x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(from), Term: 6})
+		x.hear(raftmsg.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(from), Term: 6})
 	}
 }
 
@@ -41,12 +42,12 @@ func TestOmittedHeartbeatsLeaveATransferee(t *testing.T) {
 // writes are then refused for an election timeout.
 func TestFollowersLearnAtOnceThatAChangeIsCommitted(t *testing.T) {
 	x := newReplicating(t)
-	newcomer := raftpb.ConfChangeSingle{Type: raftpb.ConfChangeAddLearnerNode, NodeID: uint64(ident.NewPeerID(4, 1, 1))}
-	x.propose(raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{newcomer}})
+	newcomer := raftmsg.ConfChangeSingle{Type: raftpb.ConfChangeAddLearnerNode, NodeID: uint64(ident.NewPeerID(4, 1, 1))}
+	x.propose(raftmsg.ConfChangeV2{Changes: []raftmsg.ConfChangeSingle{newcomer}})
 	x.turn()
 	sent := x.acknowledge(x.b, x.c)
 	for _, follower := range []ident.PeerID{x.b, x.c} {
-		if !slices.ContainsFunc(sent, func(m raftpb.Message) bool { return m.To == uint64(follower) && m.Commit == 13 }) {
+		if !slices.ContainsFunc(sent, func(m raftmsg.Message) bool { return m.To == uint64(follower) && m.Commit == 13 }) {
 			t.Errorf("%v does not get the commit index with %v", follower, sent)
 		}
 	}

@@ -1,16 +1,20 @@
 package shard
 
-import "go.etcd.io/raft/v3/raftpb"
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/shard/raftmsg"
+)
 
 // The type "votes" enforces two rules for elections:
 //   - A replica syncs its vote to disk before sending it (R4).
 //   - A replica does not vote while its leader may still hold a read lease (R17).
 type votes struct {
-	recorded raftpb.HardState
-	pending  raftpb.HardState // the vote that is being synced to disk
+	recorded raftmsg.HardState
+	pending  raftmsg.HardState // the vote that is being synced to disk
 	// While this replica's vote in an election is being synced to disk, its Raft responses must wait. They are queued
 	// in "behind", oldest first.
-	behind []raftpb.Message
+	behind []*raftpb.Message
 	// held is the number of ticks for which a restarted replica still refuses to vote. It may have answered a
 	// heartbeat just before its restart. The leader's read lease then relies on this replica not voting for a while
 	// (P-13).
@@ -25,13 +29,13 @@ type votes struct {
 }
 
 // cast reports whether the hard state holds a new vote, which must be synced to disk before it is sent.
-func (v *votes) cast(hard raftpb.HardState) (raftpb.HardState, bool) {
+func (v *votes) cast(hard raftmsg.HardState) (raftmsg.HardState, bool) {
 	newest := v.recorded
 	if v.waiting() {
 		newest = v.pending
 	}
 	if hard.Vote == 0 || (hard.Vote == newest.Vote && hard.Term == newest.Term) {
-		return raftpb.HardState{}, false
+		return raftmsg.HardState{}, false
 	}
 	v.pending = hard
 	return hard, true
@@ -42,13 +46,13 @@ func (v *votes) cast(hard raftpb.HardState) (raftpb.HardState, bool) {
 func (v *votes) waiting() bool { return v.pending.Term != 0 }
 
 // release is called when a vote has been synced to disk. It returns the messages that waited for the sync.
-func (v *votes) release(recorded raftpb.HardState) []raftpb.Message {
+func (v *votes) release(recorded raftmsg.HardState) []*raftpb.Message {
 	if recorded.Term != v.pending.Term || recorded.Vote != v.pending.Vote {
 		return nil // a later vote is being synced, and its sync will release the messages
 	}
 	free := v.behind
 	v.recorded = recorded
-	v.pending = raftpb.HardState{}
+	v.pending = raftmsg.HardState{}
 	v.behind = nil
 	return free
 }
@@ -68,7 +72,7 @@ func (v *votes) withheld() bool { return v.held > 0 || v.promised > 0 }
 //
 // etcd-raft also refuses votes after hearing from a leader, but not reliably. Any message of a later term ends its
 // refusal, even a late response to an old vote request.
-func (r *Replica) heard(m *raftpb.Message) {
+func (r *Replica) heard(m *raftmsg.Message) {
 	if m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp {
 		return
 	}
@@ -85,7 +89,7 @@ func (r *Replica) heard(m *raftpb.Message) {
 // leadership transfer.
 const takingOver = "CampaignTransfer"
 
-func (r *Replica) refusesVote(m *raftpb.Message) bool {
+func (r *Replica) refusesVote(m *raftmsg.Message) bool {
 	v := &r.votes
 	if m.Type != raftpb.MsgVote && m.Type != raftpb.MsgPreVote {
 		return false

@@ -124,7 +124,7 @@ func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 	for rest := m.Entries; len(rest) > 0; {
 		n := r.lengthOfRun(rest)
 		runs = append(runs, r.bindRun(rest[:n:n], m.Responses))
-		r.applicable = rest[n-1].Index
+		r.applicable = rest[n-1].GetIndex()
 		rest = rest[n:]
 	}
 	return runs
@@ -133,10 +133,10 @@ func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 // lengthOfRun returns the largest n for which entries[:n] can be applied together. It is at least 1. The total size
 // is limited by Config.RunBytes. And some entries, such as the steps of a split, must be applied alone
 // (fsm.IsBoundary, L5).
-func (r *Replica) lengthOfRun(entries []raftpb.Entry) int {
+func (r *Replica) lengthOfRun(entries []*raftpb.Entry) int {
 	bytes := len(entries[0].Data)
 	for n := 1; n < len(entries); n++ {
-		if fsm.IsBoundary(&entries[n-1]) || fsm.IsBoundary(&entries[n]) {
+		if fsm.IsBoundary(entries[n-1]) || fsm.IsBoundary(entries[n]) {
 			return n
 		}
 		bytes += len(entries[n].Data)
@@ -149,11 +149,11 @@ func (r *Replica) lengthOfRun(entries []raftpb.Entry) int {
 
 // bindRun builds a run. If this replica has proposed some of the entries, their writes are waiting for results. bindRun
 // moves those writes from the pending list to the run.
-func (r *Replica) bindRun(entries []raftpb.Entry, reply []raftpb.Message) Apply {
+func (r *Replica) bindRun(entries []*raftpb.Entry, reply []*raftpb.Message) Apply {
 	run := Apply{Run: fsm.Run{Entries: entries, Newest: r.config.Newest}, Replica: r, reply: reply}
 	for i := range entries {
-		e := &entries[i]
-		if len(r.writes.pending) == 0 || len(e.Data) == 0 || e.Type != raftpb.EntryNormal {
+		e := entries[i]
+		if len(r.writes.pending) == 0 || len(e.Data) == 0 || e.GetType() != raftpb.EntryNormal {
 			continue
 		}
 		h, _, err := command.Decode(e.Data)
@@ -162,7 +162,7 @@ func (r *Replica) bindRun(entries []raftpb.Entry, reply []raftpb.Message) Apply 
 		}
 		at := slices.IndexFunc(r.writes.pending, func(p inLog) bool { return p.first == h.First })
 		if at >= 0 {
-			run.Bound = append(run.Bound, fsm.Bound{Index: e.Index, Proposals: r.writes.pending[at].proposals})
+			run.Bound = append(run.Bound, fsm.Bound{Index: e.GetIndex(), Proposals: r.writes.pending[at].proposals})
 			r.writes.pending = slices.Delete(r.writes.pending, at, at+1)
 		}
 	}

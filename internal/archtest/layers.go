@@ -14,7 +14,7 @@ var layers = [][]string{
 	{
 		"router/internal/protocol", "router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "kvnode/iowait", "pd/phrase",
 		"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/etcd", "shard/effect",
-		"shard/engine", "shard/raftlog", "shard/fsm",
+		"shard/engine", "shard/raftmsg", "shard/raftlog", "shard/fsm",
 	},
 	{"shard"},
 	{
@@ -36,9 +36,10 @@ var neighbours = map[string][]string{
 	"shard/engine/mem": {"shard/engine"},
 	"shard/fsmtest":    {"shard/write", "shard/request"},
 	"shard/keys":       {"shard/partition", "shard/collection"},
-	"shard/raftlog":    {"shard/engine"},
+	"shard/raftlog":    {"shard/engine", "shard/raftmsg"},
 	"shard/fsm": {
 		"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/etcd", "shard/effect", "shard/engine", "shard/raftlog",
+		"shard/raftmsg",
 	},
 	"shard/request":      {"shard/write"},
 	"shard/write/layout": {"shard/write"},

@@ -4,12 +4,11 @@ import (
 	"fmt"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // machineRig is a state machine on RocksDB, and its Pauser.
@@ -39,7 +38,7 @@ func (x *machineRig) Pause() error {
 func (x *machineRig) apply(c command.Command) {
 	check(x.t, c.Validate())
 	data := c.AppendTo(command.AppendHeader(nil, command.Header{Count: 1, Level: level.Newest, Boundary: c.Boundary(), Time: x.nowMs}))
-	check(x.t, x.Apply(&fsm.Run{Entries: []raftpb.Entry{{Index: x.State().Applied.Index + 1, Term: 1, Data: data}}, Pauser: x}))
+	check(x.t, x.Apply(&fsm.Run{Entries: raftmsg.Entries{{Index: x.State().Applied.Index + 1, Term: 1, Data: data}}.Raft(), Pauser: x}))
 	b := x.family.engine.NewBatch()
 	defer b.Release()
 	check(x.t, x.Flush(b))

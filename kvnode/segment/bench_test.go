@@ -6,9 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // BenchmarkWrite is a worker's turn: so many replicas append one entry of
@@ -27,14 +26,14 @@ func benchmarkWrite(b *testing.B, n int) {
 		logs[i] = newLog(uint64(i + 1))
 		s.write(logs[i].Image())
 		frames[i] = logs[i].Append(hardState(term1, 0, 10), nil)
-		frames[i].Entries = []raftpb.Entry{{Term: term1, Data: make([]byte, 200)}}
+		frames[i].Entries = raftmsg.Entries{{Term: term1, Data: make([]byte, 200)}}.Raft()
 	}
 	b.ReportAllocs()
 	b.SetBytes(int64(200 * n))
 	index := uint64(11)
 	for b.Loop() {
 		for i := range frames {
-			frames[i].Entries[0].Index = index
+			*frames[i].Entries[0].Index = index
 			frames[i].HardState.Commit = index - 1
 			s.writer.Compacted(frames[i].Peer, index-1)
 		}

@@ -6,18 +6,18 @@ import (
 	"reflect"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
 	"pgregory.net/rapid"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // sampleRecords are one record of each kind.
 func sampleRecords(seed uint32) []byte {
 	e := encoder{seed: seed}
 	f := raftlog.Frame{Shard: 7, Generation: 2, Peer: peer(5), Base: raftlog.Position{Index: 300, Term: 1 << 33}}
-	f.HardState = raftpb.HardState{Term: 1 << 33, Vote: uint64(peer(5)), Commit: 301}
+	f.HardState = raftmsg.HardState{Term: 1 << 33, Vote: uint64(peer(5)), Commit: 301}
 	e.seal(1, 70_000)
 	f.Entries = entries(301, 3, 1<<33, 100)
 	e.image(&f)
@@ -118,8 +118,8 @@ func FuzzReplay(f *testing.F) {
 		for p, rep := range r.replicas {
 			k := &rep.kept
 			for i, e := range k.Entries {
-				if e.Index != k.Base.Index+1+uint64(i) {
-					t.Fatalf("%v has a gap at %d", p, e.Index)
+				if e.GetIndex() != k.Base.Index+1+uint64(i) {
+					t.Fatalf("%v has a gap at %d", p, e.GetIndex())
 				}
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // scan decodes the records of a file, and calls the given function for each. Every byte of the data must belong to a
@@ -50,7 +51,7 @@ func next(data []byte, seed uint32) ([]byte, error) {
 // decode parses the payload of a record. It fails if bytes are left over.
 func (r *record) decode(payload []byte) error {
 	p := parser{rest: payload}
-	*r = record{kind: kind(p.byte()), entries: r.entries[:0]}
+	*r = record{kind: kind(p.byte())}
 	switch {
 	case r.kind == seal:
 		r.sealed, r.sealedLength = p.uvarint(), p.uint32()
@@ -83,7 +84,7 @@ func (p *parser) body(r *record) {
 		r.position = raftlog.Position{Index: p.uvarint(), Term: p.uvarint()}
 	}
 	if r.flags&hard != 0 {
-		r.hard = raftpb.HardState{Term: p.uvarint(), Vote: p.uvarint(), Commit: p.uvarint()}
+		r.hard = raftmsg.HardState{Term: p.uvarint(), Vote: p.uvarint(), Commit: p.uvarint()}
 	}
 	p.entries(r)
 }
@@ -99,14 +100,16 @@ func (p *parser) entries(r *record) {
 		p.fail()
 		return
 	}
+	block := raftmsg.NewBlock(int(count))
 	for i := range count {
-		entry := raftpb.Entry{Index: first + i, Term: p.uvarint(), Type: raftpb.EntryType(p.byte())}
+		entry := raftmsg.Entry{Index: first + i, Term: p.uvarint(), Type: raftpb.EntryType(p.byte())}
 		entry.Data = p.bytes(p.uvarint())
 		if p.bad {
 			return
 		}
-		r.entries = append(r.entries, entry)
+		block.Add(entry)
 	}
+	r.entries = block.Entries()
 }
 
 func (p *parser) fail() { p.bad, p.rest = true, nil }

@@ -4,10 +4,9 @@ import (
 	"os"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/testutil/fsynctest"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 const logFiles = "data/log/*.segment"
@@ -21,7 +20,7 @@ func withLogOnDisk(t *testing.T, body func(*fsynctest.Disk, *store, *raftlog.Log
 		s.start()
 		defer s.kill()
 		log := newLog(1)
-		log.Append(hardState(term1, 0, 10), []raftpb.Entry{{Index: 11, Term: term1, Data: []byte("recovered")}})
+		log.Append(hardState(term1, 0, 10), raftmsg.Entries{{Index: 11, Term: term1, Data: []byte("recovered")}}.Raft())
 		var err error
 		s.writer, err = s.dir.Begin(0, []raftlog.Frame{log.Image()})
 		s.ok(err)

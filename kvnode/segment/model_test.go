@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // modelLog is what a replica's frames add up to, by the plainest means. It
@@ -37,7 +38,7 @@ func (m *modelLog) take(f raftlog.Frame) {
 		m.HardState = f.HardState
 	}
 	if len(f.Entries) > 0 {
-		keep := f.Entries[0].Index - m.Base.Index - 1
+		keep := f.Entries[0].GetIndex() - m.Base.Index - 1
 		m.Entries = append(m.Entries[:keep:keep], f.Entries...)
 	}
 }
@@ -46,7 +47,7 @@ func (m *modelLog) termAt(index uint64) uint64 {
 	if index == m.Base.Index {
 		return m.Base.Term
 	}
-	return m.Entries[index-m.Base.Index-1].Term
+	return m.Entries[index-m.Base.Index-1].GetTerm()
 }
 
 // missing says how a recovery falls short of the model; "" if it does not.
@@ -209,8 +210,8 @@ func (m *machine) frame(worker int, logs map[ident.PeerID]*modelLog) (raftlog.Fr
 	switch rapid.SampledFrom([]string{"extend", "extend", "extend", "overwrite", "commit", "vote", "reset", "forget", "nothing"}).Draw(m.t, "what") {
 	case "extend":
 		f.Entries = m.entries(log.last().Index+1, max(hs.Term, log.last().Term))
-		if rapid.Bool().Draw(m.t, "with hard state") || hs.Term < f.Entries[0].Term {
-			hs.Term = f.Entries[0].Term
+		if rapid.Bool().Draw(m.t, "with hard state") || hs.Term < f.Entries[0].GetTerm() {
+			hs.Term = f.Entries[0].GetTerm()
 			hs.Commit = log.last().Index
 			f.HardState = hs
 		}
@@ -245,7 +246,7 @@ func (m *machine) newReplica(worker int, logs map[ident.PeerID]*modelLog) raftlo
 	f := raftlog.Frame{
 		Kind: raftlog.Image, Shard: ident.ShardID(m.minted), Generation: 1, Base: base,
 		Peer:      ident.NewPeerID(testOwner.Store, m.options.Boot, m.minted),
-		HardState: raftpb.HardState{Term: base.Term, Commit: base.Index},
+		HardState: raftmsg.HardState{Term: base.Term, Commit: base.Index},
 	}
 	log := &modelLog{Persisted: raftlog.Persisted{Shard: f.Shard, Generation: 1, Peer: f.Peer}}
 	log.take(f)
@@ -253,7 +254,7 @@ func (m *machine) newReplica(worker int, logs map[ident.PeerID]*modelLog) raftlo
 	return f
 }
 
-func (m *machine) entries(first, term uint64) []raftpb.Entry {
+func (m *machine) entries(first, term uint64) []*raftpb.Entry {
 	n := rapid.IntRange(1, 4).Draw(m.t, "entries")
 	return entries(first, n, max(term, 1), rapid.SampledFrom([]int{0, 1, 60, 700}).Draw(m.t, "size"))
 }

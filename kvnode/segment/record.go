@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // This is the layout of a record in a segment file. Numbers with a stated size are little-endian, and the others are
@@ -73,8 +74,8 @@ type record struct {
 	shard      ident.ShardID
 	generation uint32
 	position   raftlog.Position
-	hard       raftpb.HardState
-	entries    []raftpb.Entry
+	hard       raftmsg.HardState
+	entries    []*raftpb.Entry
 
 	// sealed is the number of the previous segment file. Only a file's first record, of the kind "seal", sets it.
 	sealed uint64
@@ -120,7 +121,7 @@ func (e *encoder) end(at int) {
 	binary.LittleEndian.PutUint32(rec, crc32.Update(e.seed, castagnoli, rec[4:]))
 }
 
-func (e *encoder) record(k kind, f *raftlog.Frame, position *raftlog.Position, hs *raftpb.HardState, entries []raftpb.Entry) {
+func (e *encoder) record(k kind, f *raftlog.Frame, position *raftlog.Position, hs *raftmsg.HardState, entries []*raftpb.Entry) {
 	at := e.begin()
 	flags := uint8(0)
 	if position != nil {
@@ -146,16 +147,16 @@ func (e *encoder) record(k kind, f *raftlog.Frame, position *raftlog.Position, h
 	e.end(at)
 }
 
-func appendEntries(b []byte, entries []raftpb.Entry) []byte {
+func appendEntries(b []byte, entries []*raftpb.Entry) []byte {
 	b = binary.AppendUvarint(b, uint64(len(entries)))
 	if len(entries) == 0 {
 		return b
 	}
-	b = binary.AppendUvarint(b, entries[0].Index)
+	b = binary.AppendUvarint(b, entries[0].GetIndex())
 	for i := range entries {
-		entry := &entries[i]
-		b = binary.AppendUvarint(b, entry.Term)
-		b = append(b, byte(entry.Type))
+		entry := entries[i]
+		b = binary.AppendUvarint(b, entry.GetTerm())
+		b = append(b, byte(entry.GetType()))
 		b = binary.AppendUvarint(b, uint64(len(entry.Data)))
 		b = append(b, entry.Data...)
 	}
@@ -182,7 +183,7 @@ func (e *encoder) image(f *raftlog.Frame) {
 	for rest := f.Entries; len(rest) > 0; {
 		n := pieceOf(rest)
 		e.record(imageEntries, f, nil, nil, rest[:n])
-		last = raftlog.Position{Index: rest[n-1].Index, Term: rest[n-1].Term}
+		last = raftlog.Position{Index: rest[n-1].GetIndex(), Term: rest[n-1].GetTerm()}
 		rest = rest[n:]
 	}
 	e.record(imageEnd, f, &last, nil, nil)
@@ -190,7 +191,7 @@ func (e *encoder) image(f *raftlog.Frame) {
 
 // pieceOf returns how many of the entries go into the next record when a whole log is written in pieces. A piece has
 // at least one entry.
-func pieceOf(entries []raftpb.Entry) int {
+func pieceOf(entries []*raftpb.Entry) int {
 	n, bytes := 0, 0
 	for n < len(entries) && bytes < imagePiece {
 		bytes += len(entries[n].Data)

@@ -152,8 +152,8 @@ func (r *replica) checkPosition(rec *record) error {
 	switch {
 	case len(rec.entries) == 0 && p != r.kept.Last():
 		return damaged("%v states that its log ends at %v, and it ends at %v", rec.peer, p, r.kept.Last())
-	case len(rec.entries) > 0 && p.Index+1 != rec.entries[0].Index:
-		return damaged("%v states position %d before entry %d", rec.peer, p.Index, rec.entries[0].Index)
+	case len(rec.entries) > 0 && p.Index+1 != rec.entries[0].GetIndex():
+		return damaged("%v states position %d before entry %d", rec.peer, p.Index, rec.entries[0].GetIndex())
 	case p.Index < r.kept.Base.Index && !r.exact:
 		// This record begins at a lower index than all entries replayed so far, so it overwrites them. Drop those
 		// entries, and let the log begin at the record's position.
@@ -192,7 +192,7 @@ func (r *replica) beginImage(rec *record) error {
 }
 
 func (r *replica) growImage(rec *record) error {
-	if r.image == nil || rec.flags != 0 || len(rec.entries) == 0 || rec.entries[0].Index != r.image.Last().Index+1 {
+	if r.image == nil || rec.flags != 0 || len(rec.entries) == 0 || rec.entries[0].GetIndex() != r.image.Last().Index+1 {
 		return damaged("%v has a piece of an image that does not fit", rec.peer)
 	}
 	return splice(r.image, rec)
@@ -213,13 +213,13 @@ func splice(k *raftlog.Persisted, rec *record) error {
 	if len(rec.entries) == 0 {
 		return nil
 	}
-	first := rec.entries[0].Index
+	first := rec.entries[0].GetIndex()
 	if first <= k.Base.Index || first > k.Last().Index+1 {
 		return damaged("%v appends %d to a log that has (%d, %d]", rec.peer, first, k.Base.Index, k.Last().Index)
 	}
 	k.Entries = k.Entries[:first-k.Base.Index-1]
 	for _, e := range rec.entries {
-		e.Data = bytes.Clone(e.Data) // copy the data, because it points into a read buffer that is reused
+		e.Data = bytes.Clone(e.Data) // the data points into a read buffer that is reused; e is not shared yet
 		k.Entries = append(k.Entries, e)
 	}
 	return nil
@@ -234,7 +234,7 @@ func termAt(k *raftlog.Persisted, index uint64) (uint64, bool) {
 	if index < k.Base.Index || index > k.Last().Index {
 		return 0, false
 	}
-	return k.Entries[index-k.Base.Index-1].Term, true
+	return k.Entries[index-k.Base.Index-1].GetTerm(), true
 }
 
 // checkComplete verifies that the hard state exists and is consistent with the log.

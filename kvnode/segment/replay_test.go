@@ -4,9 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // handWritten publishes records that no writer would write.
@@ -27,7 +26,7 @@ func handWritten(t *testing.T, write func(*encoder)) *store {
 func TestIncompleteImageIsIgnored(t *testing.T) {
 	image := raftlog.Frame{Kind: raftlog.Image, Shard: 1, Generation: 1, Peer: peer(1), Base: raftlog.Position{Index: 40, Term: term1}}
 	s := handWritten(t, func(e *encoder) {
-		e.record(imageBegin, &image, &image.Base, &raftpb.HardState{Term: term1, Commit: 41}, nil)
+		e.record(imageBegin, &image, &image.Base, &raftmsg.HardState{Term: term1, Commit: 41}, nil)
 		e.record(imageEntries, &image, nil, nil, entries(41, 2, term1, 10))
 	})
 	found, err := s.look()
@@ -41,7 +40,7 @@ func TestInconsistentRecordsInvalidateTheSequence(t *testing.T) {
 	f := raftlog.Frame{Shard: 1, Generation: 1, Peer: peer(1), Base: raftlog.Position{Index: 40, Term: term1}}
 	unknown := f
 	unknown.Peer = peer(2)
-	hs := &raftpb.HardState{Term: term1, Commit: 41}
+	hs := &raftmsg.HardState{Term: term1, Commit: 41}
 	for reason, write := range map[string]func(*encoder){
 		"has a record within its image": func(e *encoder) {
 			e.record(imageBegin, &f, &f.Base, hs, nil)
@@ -89,13 +88,13 @@ func TestIncompleteReplicaDoesNotAffectOthers(t *testing.T) {
 	f := raftlog.Frame{Shard: 2, Generation: 1, Peer: peer(2)}
 	for reason, write := range map[string]func(*encoder){
 		"before its commit index": func(e *encoder) {
-			e.record(appendRecord, &f, &raftlog.Position{Index: 5, Term: 1}, &raftpb.HardState{Term: 1, Commit: 6}, nil)
+			e.record(appendRecord, &f, &raftlog.Position{Index: 5, Term: 1}, &raftmsg.HardState{Term: 1, Commit: 6}, nil)
 		},
 		"hard state was not found": func(e *encoder) {
 			e.record(appendRecord, &f, &raftlog.Position{Index: 5, Term: 1}, nil, entries(6, 1, 1, 10))
 		},
 		"after its hard state's term": func(e *encoder) {
-			e.record(appendRecord, &f, &raftlog.Position{Index: 5, Term: 1}, &raftpb.HardState{Term: 1, Commit: 5}, entries(6, 1, 2, 10))
+			e.record(appendRecord, &f, &raftlog.Position{Index: 5, Term: 1}, &raftmsg.HardState{Term: 1, Commit: 5}, entries(6, 1, 2, 10))
 		},
 	} {
 		found, err := handWritten(t, write).look()

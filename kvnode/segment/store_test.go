@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // testOwner owns the files of the tests.
@@ -133,16 +134,16 @@ func peer(n uint64) ident.PeerID { return ident.NewPeerID(testOwner.Store, 1, n)
 
 // newLog is the log of the n-th replica, with nothing in it.
 func newLog(n uint64) *raftlog.Log {
-	return raftlog.New(ident.ShardID(n), 1, peer(n), raftlog.Position{Index: 10, Term: 1<<32 + 1}, raftpb.ConfState{}, 1<<32)
+	return raftlog.New(ident.ShardID(n), 1, peer(n), raftlog.Position{Index: 10, Term: 1<<32 + 1}, raftmsg.ConfState{}, 1<<32)
 }
 
 // entries makes entries of one term.
-func entries(first uint64, n int, term uint64, size int) []raftpb.Entry {
-	es := make([]raftpb.Entry, n)
+func entries(first uint64, n int, term uint64, size int) []*raftpb.Entry {
+	es := make([]*raftpb.Entry, n)
 	for i := range es {
 		index := first + uint64(i)
 		data := bytes.Repeat([]byte(fmt.Sprintf("%d/%d ", index, term)), size/4+1)[:size]
-		es[i] = raftpb.Entry{Index: index, Term: term, Type: raftpb.EntryType(index % 3), Data: data}
+		es[i] = raftmsg.Entry{Index: index, Term: term, Type: raftpb.EntryType(index % 3), Data: data}.Raft()
 	}
 	return es
 }
@@ -161,8 +162,8 @@ func differs(got, want raftlog.Persisted) string {
 		return fmt.Sprintf("it ends at %v, not %v", got.Last(), want.Last())
 	}
 	for i := range got.Entries {
-		g, w := &got.Entries[i], &want.Entries[i]
-		if g.Index != w.Index || g.Term != w.Term || g.Type != w.Type || !bytes.Equal(g.Data, w.Data) {
+		g, w := got.Entries[i], want.Entries[i]
+		if g.GetIndex() != w.GetIndex() || g.GetTerm() != w.GetTerm() || g.GetType() != w.GetType() || !bytes.Equal(g.Data, w.Data) {
 			return fmt.Sprintf("entry %d is %v, not %v", i, g, w)
 		}
 	}

@@ -6,10 +6,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // After each of many random power cuts, the log equals its state at the last synced turn or a
@@ -106,7 +105,7 @@ func (s *powerless) comeBack() {
 	if at < s.synced {
 		s.t.Fatalf("came back as of turn %d of %d, and turn %d was synced", at, len(s.turns)-1, s.synced)
 	}
-	s.log, err = raftlog.Restore(kept, kept.Base, raftpb.ConfState{}, 1)
+	s.log, err = raftlog.Restore(kept, kept.Base, raftmsg.ConfState{}, 1)
 	s.ok(err)
 	s.store.begin(map[ident.PeerID]raftlog.Persisted{peer(1): kept})
 }

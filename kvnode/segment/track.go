@@ -51,7 +51,7 @@ func (t *track) positionFor(f *raftlog.Frame, turn, file uint64) (p raftlog.Posi
 	}
 	index := t.last
 	if len(f.Entries) > 0 {
-		index = f.Entries[0].Index - 1
+		index = f.Entries[0].GetIndex() - 1
 	}
 	if ok && (len(f.Entries) == 0 || index >= known) {
 		t.learn(turn, known)
@@ -94,23 +94,23 @@ func (t *track) published(f *raftlog.Frame, file uint64) {
 	t.knownIn, t.known = file, t.turnKnown
 }
 
-func (t *track) append(entries []raftpb.Entry, file uint64) {
+func (t *track) append(entries []*raftpb.Entry, file uint64) {
 	if len(entries) == 0 {
 		return
 	}
-	first := entries[0].Index
+	first := entries[0].GetIndex()
 	invariant.True(first > t.base.Index && first <= t.last+1, "segment: entries were appended that do not follow the log")
 	t.cut(first)
 	for i := range entries {
-		e := &entries[i]
+		e := entries[i]
 		n := len(t.extents)
-		if n == 0 || t.extents[n-1].term != e.Term || t.extents[n-1].file != file {
-			t.extents = append(t.extents, extent{first: e.Index, term: e.Term, file: file})
+		if n == 0 || t.extents[n-1].term != e.GetTerm() || t.extents[n-1].file != file {
+			t.extents = append(t.extents, extent{first: e.GetIndex(), term: e.GetTerm(), file: file})
 			n++
 		}
 		t.extents[n-1].bytes += int64(len(e.Data)) + entryBytes
 	}
-	t.last = entries[len(entries)-1].Index
+	t.last = entries[len(entries)-1].GetIndex()
 }
 
 // cut forgets the log entry with the index "first" and all later entries.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"os"
 
-	"go.etcd.io/raft/v3"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/raftlog"
@@ -281,4 +279,4 @@ func (w *Writer) Close() {
 	w.unsynced, w.unsyncedDir, w.current, w.spare = nil, nil, nil, nil
 }
 
-func hasHard(f *raftlog.Frame) bool { return !raft.IsEmptyHardState(f.HardState) }
+func hasHard(f *raftlog.Frame) bool { return !f.HardState.IsEmpty() }

@@ -7,16 +7,15 @@ import (
 	"strings"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 const term1 = 1<<32 + 1
 
-func hardState(term, vote, commit uint64) raftpb.HardState {
-	return raftpb.HardState{Term: term, Vote: vote, Commit: commit}
+func hardState(term, vote, commit uint64) raftmsg.HardState {
+	return raftmsg.HardState{Term: term, Vote: vote, Commit: commit}
 }
 
 func TestReplicaResumesAfterAKill(t *testing.T) {
@@ -32,7 +31,7 @@ func TestReplicaResumesAfterAKill(t *testing.T) {
 	if !ok {
 		t.Fatalf("the replica was not kept: %+v", found)
 	}
-	restored, err := raftlog.Restore(kept, raftlog.Position{Index: 12, Term: term1}, raftpb.ConfState{}, 1<<32)
+	restored, err := raftlog.Restore(kept, raftlog.Position{Index: 12, Term: term1}, raftmsg.ConfState{}, 1<<32)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +69,7 @@ func TestFileIsWrittenOnlyAfterTheManifestListsIt(t *testing.T) {
 	var requested Span
 	next := uint64(11)
 	turn := func() {
-		s.ok(s.writer.Write([]raftlog.Frame{log.Append(raftpb.HardState{}, entries(next, 1, term1, 1000))}))
+		s.ok(s.writer.Write([]raftlog.Frame{log.Append(raftmsg.HardState{}, entries(next, 1, term1, 1000))}))
 		next++
 		span, changed, err := s.writer.PrepareRotation()
 		s.ok(err)
@@ -156,7 +155,7 @@ func TestBudgetRefusesWritesAndReservesSpaceForImages(t *testing.T) {
 			break
 		}
 		s.ok(err)
-		log.Append(raftpb.HardState{}, frame.Entries)
+		log.Append(raftmsg.HardState{}, frame.Entries)
 		s.tend()
 		next++
 	}

@@ -14,10 +14,7 @@ import (
 // FuzzHeader reads what a store may send as the beginning of a snapshot.
 func FuzzHeader(f *testing.F) {
 	h := asked(9, 4)
-	w, err := h.wire()
-	if err != nil {
-		f.Fatal(err)
-	}
+	w := h.wire()
 	whole, err := proto.Marshal(w)
 	if err != nil {
 		f.Fatal(err)
@@ -36,10 +33,7 @@ func FuzzHeader(f *testing.F) {
 		if h.From.Store() != from.Store() || h.Message.Snapshot.Metadata.Index == 0 {
 			t.Fatalf("it was let in: %+v", h)
 		}
-		again, err := h.wire()
-		if err != nil {
-			t.Fatal(err)
-		}
+		again := h.wire()
 		if _, err := readHeader(from.Store(), again); err != nil {
 			t.Fatalf("what was read cannot be read again: %v", err)
 		}

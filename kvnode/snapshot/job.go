@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Header describes a snapshot, its sender and its receiver.
@@ -19,7 +20,7 @@ type Header struct {
 	From, To   ident.PeerID
 	// Message is Raft's MsgSnap. The data that is sent may be newer than the snapshot that Raft asked for, so
 	// Source.Header updates the message's metadata to match the data.
-	Message raftpb.Message
+	Message raftmsg.Message
 	// Bytes is the sender's estimate of the snapshot's size.
 	Bytes uint64
 	// Wanted is true if the receiving replica has not started yet, and needs this snapshot as its initial state.
@@ -48,15 +49,11 @@ func (j *Job) End(err error) {
 
 // wire converts the header to its protobuf form. It leaves the handshake field Hello empty, for the transport to fill
 // in.
-func (h *Header) wire() (*peerpb.SnapshotHeader, error) {
-	message, err := h.Message.Marshal()
-	if err != nil {
-		return nil, fmt.Errorf("write the message of a snapshot: %w", err)
-	}
+func (h *Header) wire() *peerpb.SnapshotHeader {
 	return &peerpb.SnapshotHeader{
 		Shard: uint64(h.Shard), Generation: h.Generation, From: uint64(h.From), To: uint64(h.To),
-		Message: message, Bytes: h.Bytes, Wanted: h.Wanted, Level: uint32(h.Level),
-	}, nil
+		Message: h.Message.Marshal(), Bytes: h.Bytes, Wanted: h.Wanted, Level: uint32(h.Level),
+	}
 }
 
 // readHeader decodes a header and validates the fields that Raft does not check.
@@ -71,7 +68,7 @@ func readHeader(from ident.StoreID, w *peerpb.SnapshotHeader) (Header, error) {
 		return h, fmt.Errorf("read the message of a snapshot: %w", err)
 	}
 	switch {
-	case m.Type != raftpb.MsgSnap, m.Snapshot == nil, m.Snapshot.Metadata.Index == 0, len(m.Entries) > 0, len(m.Responses) > 0:
+	case m.Type != raftpb.MsgSnap, m.Snapshot == nil, m.Snapshot.Metadata.Index == 0, len(m.Entries) > 0:
 		return h, fmt.Errorf("a snapshot header has an invalid Raft message: %v", m.Type)
 	case h.From.Store() != from, m.From != uint64(h.From), m.To != uint64(h.To):
 		return h, fmt.Errorf("store %v sends the snapshot of %v to %v", from, h.From, h.To)

@@ -129,11 +129,7 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 	defer source.Close()
 	h := source.Header()
 	j.Total.Store(h.Bytes)
-	header, err := h.wire()
-	if err != nil {
-		return err
-	}
-	stream, err := s.config.Open(ctx, j.To.Store(), header)
+	stream, err := s.config.Open(ctx, j.To.Store(), h.wire())
 	if err != nil {
 		return err
 	}

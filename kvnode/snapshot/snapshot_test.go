@@ -22,6 +22,7 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 var (
@@ -38,7 +39,7 @@ func state(t *testing.T, e engine.Engine) engine.View {
 	}
 	b := e.NewBatch()
 	defer b.Release()
-	conf := fsm.Configuration{ConfState: raftpb.ConfState{Voters: []uint64{uint64(from), uint64(to)}}}
+	conf := fsm.Configuration{ConfState: raftmsg.ConfState{Voters: []uint64{uint64(from), uint64(to)}}}
 	err = fsm.Bootstrap(b, space, fsm.State{Generation: 3, Applied: raftlog.Position{Index: 9, Term: 4}}, conf)
 	if err != nil {
 		t.Fatal(err)
@@ -58,9 +59,9 @@ func state(t *testing.T, e engine.Engine) engine.View {
 
 // asked is what raft asks for: the state at an index, in a term.
 func asked(index, term uint64) Header {
-	return Header{Shard: 7, Generation: 3, From: from, To: to, Message: raftpb.Message{
+	return Header{Shard: 7, Generation: 3, From: from, To: to, Message: raftmsg.Message{
 		Type: raftpb.MsgSnap, From: uint64(from), To: uint64(to), Term: term,
-		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: index, Term: 1}},
+		Snapshot: &raftmsg.Snapshot{Metadata: raftmsg.SnapshotMetadata{Index: index, Term: 1}},
 	}}
 }
 
@@ -243,7 +244,7 @@ func TestChunksFitTheStreamLimit(t *testing.T) {
 	view.Retain()
 	m := fsm.NewMachine(7, from, view, s, conf)
 	defer m.Close()
-	run := fsm.Run{Entries: []raftpb.Entry{{Index: 10, Term: 4, Data: entry}}}
+	run := fsm.Run{Entries: raftmsg.Entries{{Index: 10, Term: 4, Data: entry}}.Raft()}
 	if err := errors.Join(m.Apply(&run), m.Flush(b), e.Commit(b, false)); err != nil {
 		t.Fatal(err)
 	}

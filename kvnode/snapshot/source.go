@@ -7,11 +7,10 @@ import (
 	"io"
 	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -64,7 +63,7 @@ func (s *Source) describe() error {
 	case !s.header.Wanted && !slices.Contains(conf.Members(), s.header.To):
 		return fmt.Errorf("the receiver has left the group") // such a receiver would ignore the snapshot (P-10)
 	}
-	m.Snapshot = &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{
+	m.Snapshot = &raftmsg.Snapshot{Metadata: raftmsg.SnapshotMetadata{
 		Index: state.Applied.Index, Term: state.Applied.Term, ConfState: conf.ConfState,
 	}}
 	s.header.Level = state.Level

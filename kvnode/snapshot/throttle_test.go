@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/peerpb"
@@ -16,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 const throttledChunks = 100
@@ -91,9 +90,9 @@ func TestAnUrgentSnapshotDoesNotWaitForThrottledOnes(t *testing.T) {
 func (x transfer) header() Header {
 	h := asked(5, 4)
 	h.Wanted = x.wanted
-	conf := raftpb.ConfState{Voters: []uint64{uint64(from)}, Learners: []uint64{uint64(to)}}
+	conf := raftmsg.ConfState{Voters: []uint64{uint64(from)}, Learners: []uint64{uint64(to)}}
 	if x.voter {
-		conf = raftpb.ConfState{Voters: []uint64{uint64(from), uint64(to)}}
+		conf = raftmsg.ConfState{Voters: []uint64{uint64(from), uint64(to)}}
 	}
 	h.Message.Snapshot.Metadata.ConfState = conf
 	return h

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -32,7 +33,7 @@ type file struct {
 }
 
 // block describes one piece of a spill file. The piece holds consecutive log entries, encoded together as one
-// raftpb.Message.
+// raftmsg.Message.
 type block struct {
 	file     *file
 	offset   int64
@@ -67,10 +68,7 @@ func (l *Log) Append(s raftlog.Slice) error {
 }
 
 func (l *Log) appendBlock(s raftlog.Slice) error {
-	data, err := (&raftpb.Message{Entries: s.Entries}).Marshal()
-	if err != nil {
-		return err
-	}
+	data := (&raftmsg.Message{Entries: s.Entries}).Marshal()
 	if !l.dir.hasRoom(len(data)) {
 		return ErrNoRoom
 	}
@@ -140,7 +138,7 @@ func (l *Log) blockAfter(index uint64) int {
 	return sort.Search(len(l.blocks), func(i int) bool { return l.blocks[i].last > index })
 }
 
-func (b *block) read() ([]raftpb.Entry, error) {
+func (b *block) read() ([]*raftpb.Entry, error) {
 	in, err := os.Open(b.file.path)
 	if err != nil {
 		return nil, err
@@ -153,7 +151,7 @@ func (b *block) read() ([]raftpb.Entry, error) {
 	if crc32.Checksum(data, castagnoli) != b.checksum {
 		return nil, fmt.Errorf("%s has a wrong checksum at byte %d", b.file.path, b.offset)
 	}
-	var m raftpb.Message
+	var m raftmsg.Message
 	err = m.Unmarshal(data)
 	return m.Entries, err
 }

@@ -8,10 +8,9 @@ import (
 	"reflect"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/kvnode/spill"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 type fixture struct {
@@ -42,7 +41,7 @@ func (f *fixture) must(err error) {
 func entries(after, last uint64) raftlog.Slice {
 	s := raftlog.Slice{After: raftlog.Position{Index: after, Term: after / 2}}
 	for i := after + 1; i <= last; i++ {
-		s.Entries = append(s.Entries, raftpb.Entry{Index: i, Term: i / 2, Data: fmt.Appendf(nil, "%0100d", i)})
+		s.Entries = append(s.Entries, raftmsg.Entry{Index: i, Term: i / 2, Data: fmt.Appendf(nil, "%0100d", i)}.Raft())
 	}
 	return s
 }

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -20,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // pauseRig is an applier whose shards 1 to 5 each have a list of about 100 nodes.
@@ -78,7 +77,7 @@ func (x *pauseRig) run(id ident.ShardID, name string, c *command.Command) job {
 		x.done = append(x.done, name)
 	}}
 	return job{replica: x.replicas[id], run: shard.Apply{Replica: x.raft, Run: fsm.Run{
-		Entries: []raftpb.Entry{{Index: x.indexes[id], Term: 1, Data: data}},
+		Entries: raftmsg.Entries{{Index: x.indexes[id], Term: 1, Data: data}}.Raft(),
 		Bound:   []fsm.Bound{{Index: x.indexes[id], Proposals: []*fsm.Proposal{p}}},
 	}}}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // commits counts the batches that reach an engine.
@@ -25,16 +26,16 @@ func (c *commits) Commit(b engine.Batch, sync bool) error {
 }
 
 // waitedFor is a run of one entry of that size for which a client waits.
-func waitedFor(h *replicaHandle, e raftpb.Entry, responses *int) job {
+func waitedFor(h *replicaHandle, e *raftpb.Entry, responses *int) job {
 	p := &fsm.Proposal{Done: func(*fsm.Proposal) { *responses++ }}
-	return job{replica: h, run: shard.Apply{Run: fsm.Run{Entries: []raftpb.Entry{e}, Bound: []fsm.Bound{{Index: e.Index, Proposals: []*fsm.Proposal{p}}}}}}
+	return job{replica: h, run: shard.Apply{Run: fsm.Run{Entries: []*raftpb.Entry{e}, Bound: []fsm.Bound{{Index: e.GetIndex(), Proposals: []*fsm.Proposal{p}}}}}}
 }
 
-func putting(index uint64, bytes int) raftpb.Entry {
+func putting(index uint64, bytes int) *raftpb.Entry {
 	data := command.AppendHeader(nil, command.Header{Proposer: 5, First: index, Count: 1})
-	return raftpb.Entry{Index: index, Term: 1, Data: (&command.Command{
+	return raftmsg.Entry{Index: index, Term: 1, Data: (&command.Command{
 		Kind: command.Put, Key: []byte("n"), Value: make([]byte, bytes),
-	}).AppendTo(data)}
+	}).AppendTo(data)}.Raft()
 }
 
 // The second batch fails. The clients of the first must not be answered twice.
@@ -58,7 +59,7 @@ func TestLargeRunsGetTheirOwnBatches(t *testing.T) {
 		t.Fatalf("%d batches, faults: %v", counted.count, faults)
 	}
 	a.jobs.post(waitedFor(h, putting(6, 1000), &responses[5]))
-	a.jobs.post(job{replica: h, run: shard.Apply{Run: fsm.Run{Entries: []raftpb.Entry{{Index: 7, Term: 1, Data: []byte{command.Format + 1, 0}}}}}})
+	a.jobs.post(job{replica: h, run: shard.Apply{Run: fsm.Run{Entries: raftmsg.Entries{{Index: 7, Term: 1, Data: []byte{command.Format + 1, 0}}}.Raft()}}})
 	a.runOnce()
 	if len(faults) != 1 || !errors.Is(faults[0], command.ErrNewerFormat) {
 		t.Errorf("faults: %v", faults)

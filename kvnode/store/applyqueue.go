@@ -60,7 +60,7 @@ func (w *worker) queueJob(j job) {
 // runIsOverdue reports whether a follower has put off applying its committed entries for too long. That is so once
 // the oldest of them has been in the log for maxDeferredTicks.
 func (h *replicaHandle) runIsOverdue() bool {
-	return h.raft.AgeTicks(h.unapplied[0].run.Entries[0].Index) >= maxDeferredTicks
+	return h.raft.AgeTicks(h.unapplied[0].run.Entries[0].GetIndex()) >= maxDeferredTicks
 }
 
 // mayDefer reports whether the entries in j may wait, so that they can be applied together with later entries. Only a
@@ -114,7 +114,7 @@ func (w *worker) staysDeferred(h *replicaHandle) bool {
 	if w.logs.stuck || !h.permitted || h.raft.Leads() || len(run.Entries) >= smallRunEntries || run.Bytes() >= smallRunBytes {
 		return false
 	}
-	changes := slices.ContainsFunc(run.Entries, func(e raftpb.Entry) bool { return e.Type != raftpb.EntryNormal })
+	changes := slices.ContainsFunc(run.Entries, func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal })
 	return !changes && !h.runIsOverdue()
 }
 

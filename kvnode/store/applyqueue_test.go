@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // newQueueWorker returns a worker whose applier does not run.
@@ -34,7 +35,7 @@ type follower struct {
 
 func newFollower(t *testing.T) *follower {
 	id, at := ident.NewPeerID(1, 1, 1), raftlog.Position{Index: 1, Term: 1}
-	conf := fsm.Configuration{ConfState: raftpb.ConfState{Voters: []uint64{uint64(id), uint64(ident.NewPeerID(2, 1, 1))}}}
+	conf := fsm.Configuration{ConfState: raftmsg.ConfState{Voters: []uint64{uint64(id), uint64(ident.NewPeerID(2, 1, 1))}}}
 	r, err := shard.NewReplica(shard.Identity{Shard: 1, Generation: 1, Peer: id}, raftlog.New(1, 1, id, at, conf.ConfState, 1), at, conf, 1, false,
 		shard.Config{Clock: func() uint64 { return 1 }, RunBytes: 4 * smallRunBytes})
 	if err != nil {
@@ -44,18 +45,20 @@ func newFollower(t *testing.T) *follower {
 }
 
 // appendEntry adds an entry to the log, and returns the job for when it is committed.
-func (f *follower) appendEntry(e raftpb.Entry) job {
+func (f *follower) appendEntry(e *raftpb.Entry) job {
 	f.last++
-	e.Index, e.Term = f.last, 1
-	f.raft.Step(1, raftpb.Message{
+	e.Index, e.Term = new(f.last), new(uint64(1))
+	f.raft.Step(1, raftmsg.Message{
 		Type: raftpb.MsgApp, From: uint64(ident.NewPeerID(2, 1, 1)), To: uint64(f.raft.Identity().Peer),
-		Term: 1, LogTerm: 1, Index: f.last - 1, Entries: []raftpb.Entry{e},
+		Term: 1, LogTerm: 1, Index: f.last - 1, Entries: []*raftpb.Entry{e},
 	})
 	f.raft.Ready(&shard.Outbox{})
-	return job{replica: f.replicaHandle, run: shard.Apply{Replica: f.raft, Run: fsm.Run{Entries: []raftpb.Entry{e}}}}
+	return job{replica: f.replicaHandle, run: shard.Apply{Replica: f.raft, Run: fsm.Run{Entries: []*raftpb.Entry{e}}}}
 }
 
-func (f *follower) run(bytes int) job { return f.appendEntry(raftpb.Entry{Data: make([]byte, bytes)}) }
+func (f *follower) run(bytes int) job {
+	return f.appendEntry(raftmsg.Entry{Data: make([]byte, bytes)}.Raft())
+}
 
 // ticksUntilSubmitted passes ticks until the applier gets a job.
 func (f *follower) ticksUntilSubmitted(w *worker) (ticks int) {
@@ -117,7 +120,9 @@ func TestFollowerAppliesAnEntryWithinItsBound(t *testing.T) {
 				w.queueJob(f.run(1))
 			}
 		}, 1},
-		"change of members": {func(w *worker, f *follower) { w.queueJob(f.appendEntry(raftpb.Entry{Type: raftpb.EntryConfChangeV2})) }, 1},
+		"change of members": {func(w *worker, f *follower) {
+			w.queueJob(f.appendEntry(raftmsg.Entry{Type: raftpb.EntryConfChangeV2}.Raft()))
+		}, 1},
 		"stuck log": {func(w *worker, f *follower) {
 			w.queueJob(f.run(1))
 			w.logs.stuck = true

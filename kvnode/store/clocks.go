@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // This file derives the agreed time, which leaders stamp on their entries, from the clocks of several stores (R85). It
@@ -183,7 +184,7 @@ func (s *Store) hasJumped(since *clockStatus, own int64) bool {
 
 // carriesClock reports whether a Raft message is sent with the store's clock. A store can win an election before it has
 // compared any heartbeats, and then needs a second clock at once.
-func carriesClock(m *raftpb.Message) bool { return m.Type == raftpb.MsgVoteResp }
+func carriesClock(m *raftmsg.Message) bool { return m.Type == raftpb.MsgVoteResp }
 
 // noteVotersClock makes the store's first comparison, unless it has made one. One sample is too little to call a clock
 // skewed.

@@ -119,11 +119,7 @@ func (c *cluster) Send(to ident.StoreID, envelopes []transport.Envelope) int {
 		if copies[i].Shard != 0 && copies[i].TermCheck == nil {
 			c.groupMessages.Add(1)
 		}
-		b, err := copies[i].Message.Marshal()
-		if err != nil {
-			panic(err)
-		}
-		copies[i].Message.Reset()
+		b := copies[i].Message.Marshal()
 		if err := copies[i].Message.Unmarshal(b); err != nil {
 			panic(err)
 		}

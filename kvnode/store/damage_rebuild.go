@@ -4,13 +4,12 @@ import (
 	"fmt"
 	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // repair is the state of a suspended replica, which is rebuilt in place and without the placement driver (R46).
@@ -100,7 +99,7 @@ func (wr *workerRepairs) freeze(h *replicaHandle) {
 // Only a frozen replica has a limit here. It applies nothing, so its log cannot be compacted. Without the limit, that
 // log would use up the memory of the worker's other logs. The first few entries are always accepted, because a new
 // leader may need to commit them.
-func (wr *workerRepairs) hasRoomFor(h *replicaHandle, m *raftpb.Message) bool {
+func (wr *workerRepairs) hasRoomFor(h *replicaHandle, m *raftmsg.Message) bool {
 	if !h.isFrozen() || len(m.Entries) == 0 || m.Index < h.appliedIndex.Load()+minFrozenEntries {
 		return true
 	}
@@ -142,7 +141,7 @@ func (wr *workerRepairs) requestCopy(h *replicaHandle, rotation int) {
 	leader := max(0, slices.Index(sources, h.status.Load().Leader.Store()))
 	// Only the store in this replica ID matters. The boot and the number are placeholders.
 	to := ident.NewPeerID(sources[(leader+rotation)%len(sources)], 1, 1)
-	m := raftpb.Message{From: uint64(id.Peer), To: uint64(to)}
+	m := raftmsg.Message{From: uint64(id.Peer), To: uint64(to)}
 	if !h.repair.attempt.forced {
 		m.Vote = requestCanWait
 	}

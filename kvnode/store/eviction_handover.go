@@ -4,10 +4,10 @@ import (
 	"maps"
 	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/miruvor/miruvor/kvnode/lru"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A handover tells the target of a leadership transfer which keys are in use (R57). Without it, the new leader would
@@ -22,7 +22,7 @@ import (
 const handoverFormat = 1
 
 // attachHandover completes a MsgTimeoutNow that the replica sends.
-func (we *workerEviction) attachHandover(h *replicaHandle, m *raftpb.Message) {
+func (we *workerEviction) attachHandover(h *replicaHandle, m *raftmsg.Message) {
 	caches := we.store.recency.current.Load()
 	if caches == nil || h == nil || len(h.eviction.sweeps) == 0 {
 		return
@@ -35,7 +35,7 @@ func (we *workerEviction) attachHandover(h *replicaHandle, m *raftpb.Message) {
 }
 
 // acceptHandover also starts to track the caches, since the first Evict request may be seconds away.
-func (we *workerEviction) acceptHandover(h *replicaHandle, m *raftpb.Message) {
+func (we *workerEviction) acceptHandover(h *replicaHandle, m *raftmsg.Message) {
 	if len(m.Context) == 0 || m.Context[0] != handoverFormat {
 		return
 	}

@@ -8,12 +8,13 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // handoverSink is a network that keeps the last MsgTimeoutNow.
 type handoverSink struct {
 	Network
-	message raftpb.Message
+	message raftmsg.Message
 }
 
 func (s *handoverSink) Send(_ ident.StoreID, envelopes []transport.Envelope) int {
@@ -26,16 +27,16 @@ func (s *handoverSink) Send(_ ident.StoreID, envelopes []transport.Envelope) int
 }
 
 // handOver returns the message with which the rig's leader would end a transfer.
-func (x *txnRig) handOver() raftpb.Message {
+func (x *txnRig) handOver() raftmsg.Message {
 	sink, w := &handoverSink{Network: x.Store.config.Network}, x.workers[0]
 	x.Store.config.Network = sink
-	w.out.Sends = append(w.out.Sends, shard.Message{Shard: 1, Message: raftpb.Message{Type: raftpb.MsgTimeoutNow}})
+	w.out.Sends = append(w.out.Sends, shard.Message{Shard: 1, Message: raftmsg.Message{Type: raftpb.MsgTimeoutNow}})
 	w.dispatch()
 	return sink.message
 }
 
 // newSuccessor has the keys of a cache but has seen no use of them, until it gets the message.
-func newSuccessor(t *testing.T, m raftpb.Message, names ...string) *txnRig {
+func newSuccessor(t *testing.T, m raftmsg.Message, names ...string) *txnRig {
 	x := newTxnRig(t)
 	x.raiseToCounters()
 	for _, name := range names {
@@ -65,7 +66,7 @@ func TestAnAbsentOrUnreadableHandoverIsIgnored(t *testing.T) {
 		t.Errorf("a shard without a cache sends %v", m)
 	}
 	for _, handover := range []string{"", "\x02\x01a\x00", "\x01", "\x01\x09a", "\x01\x00uses without a cache"} {
-		x := newSuccessor(t, raftpb.Message{Type: raftpb.MsgTimeoutNow, Context: []byte(handover)})
+		x := newSuccessor(t, raftmsg.Message{Type: raftpb.MsgTimeoutNow, Context: []byte(handover)})
 		if x.recency.current.Load() != nil {
 			t.Errorf("%q makes the store track a cache", handover)
 		}

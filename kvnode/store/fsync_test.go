@@ -4,11 +4,10 @@ import (
 	"fmt"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/fsynctest"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 func newClusterOn(t *testing.T, disk *fsynctest.Disk) *cluster {
@@ -38,8 +37,8 @@ func TestACleanStopSyncsALogOnDisk(t *testing.T) {
 		newClusterOn(t, disk).end(1, func(s *Store) error {
 			s.halt()
 			defer s.release()
-			log := raftlog.New(2, 1, ident.NewPeerID(1, 1, 99), raftlog.Position{Index: 10, Term: 1<<32 + 1}, raftpb.ConfState{}, 1<<32)
-			log.Append(raftpb.HardState{Term: 1<<32 + 1, Commit: 10}, []raftpb.Entry{{Index: 11, Term: 1<<32 + 1, Data: []byte("last turn")}})
+			log := raftlog.New(2, 1, ident.NewPeerID(1, 1, 99), raftlog.Position{Index: 10, Term: 1<<32 + 1}, raftmsg.ConfState{}, 1<<32)
+			log.Append(raftmsg.HardState{Term: 1<<32 + 1, Commit: 10}, raftmsg.Entries{{Index: 11, Term: 1<<32 + 1, Data: []byte("last turn")}}.Raft())
 			if err := s.workers[0].logs.writer.Write([]raftlog.Frame{log.Image()}); err != nil {
 				return err
 			}

@@ -5,7 +5,6 @@ import (
 	"reflect"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -18,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // FuzzRequests prepares requests that no router checked: each is refused, or is
@@ -107,7 +107,7 @@ func FuzzLocal(f *testing.F) {
 			if err != nil {
 				continue
 			}
-			_, _ = raftlog.Restore(kept, at, raftpb.ConfState{}, 0)
+			_, _ = raftlog.Restore(kept, at, raftmsg.ConfState{}, 0)
 			if kept.Peer != ident.PeerID(row.Peer) {
 				t.Fatalf("the tail of %v is taken for that of %v", tail, row)
 			}

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/kvnode/store/cuts"
@@ -19,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // replicaHandle is a running replica. The store's goroutines share it.
@@ -114,7 +113,7 @@ func (h *replicaHandle) publishStatus() {
 }
 
 // vote builds the record in which the store persists the replica's Raft vote.
-func (h *replicaHandle) vote(hard raftpb.HardState) *localpb.Vote {
+func (h *replicaHandle) vote(hard raftmsg.HardState) *localpb.Vote {
 	return &localpb.Vote{Peer: uint64(h.raft.Identity().Peer), Term: hard.Term, Vote: hard.Vote, MaxTerm: h.maxVote}
 }
 

@@ -11,12 +11,13 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // appending is a message that brings a shard an entry of so many bytes.
 func appending(id ident.ShardID, index uint64, bytes int) transport.Envelope {
-	return transport.Envelope{Shard: id, Message: raftpb.Message{
-		Type: raftpb.MsgApp, Index: index, Entries: []raftpb.Entry{{Index: index + 1, Data: make([]byte, bytes)}},
+	return transport.Envelope{Shard: id, Message: raftmsg.Message{
+		Type: raftpb.MsgApp, Index: index, Entries: raftmsg.Entries{{Index: index + 1, Data: make([]byte, bytes)}}.Raft(),
 	}}
 }
 
@@ -28,7 +29,7 @@ func TestCatchUpDoesNotDelayOtherShards(t *testing.T) {
 	for i := range uint64(messages) {
 		b.deliver([]transport.Envelope{appending(1, i, large), appending(2, i, little)})
 	}
-	b.deliver([]transport.Envelope{appending(1, messages, little), {Shard: 1, Message: raftpb.Message{Type: raftpb.MsgHeartbeat}}})
+	b.deliver([]transport.Envelope{appending(1, messages, little), {Shard: 1, Message: raftmsg.Message{Type: raftpb.MsgHeartbeat}}})
 	var l lanes
 	next, turns := map[ident.ShardID]uint64{}, 0
 	for ; b.signaled(); turns++ {

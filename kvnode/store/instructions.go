@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // AcceptsTerm reports whether a placement driver's term is at least as high as any that the store has seen in this
@@ -124,7 +125,7 @@ func change(o *pdpb.Change) (shard.Change, error) {
 		default:
 			return c, fmt.Errorf("this version does not know the change %v", single.Kind)
 		}
-		c.Changes = append(c.Changes, raftpb.ConfChangeSingle{Type: kind, NodeID: single.Peer})
+		c.Changes = append(c.Changes, raftmsg.ConfChangeSingle{Type: kind, NodeID: single.Peer})
 	}
 	return c, nil
 }

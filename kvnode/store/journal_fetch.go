@@ -181,7 +181,7 @@ func (t *excerptApply) apply(a *applier) error {
 		// Keep adding entries to the engine batch, unless it must be committed now. A commit is due at the last
 		// entry, or when the batch is full. It is also due before and after a boundary entry, such as a change of the
 		// feature level. Such an entry needs a batch of its own (L5).
-		if i+1 < len(entries) && !run.Full && !run.Boundary() && !fsm.IsBoundary(&entries[i+1]) {
+		if i+1 < len(entries) && !run.Full && !run.Boundary() && !fsm.IsBoundary(entries[i+1]) {
 			continue
 		}
 		if err := t.commit(a, m); err != nil {

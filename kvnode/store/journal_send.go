@@ -6,12 +6,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // journalReader is the loop that sends entries from this store's journal to the stores that ask for them (R61).
@@ -84,7 +84,7 @@ func (r *journalReader) answer(m transport.Envelope) {
 	response := transport.Envelope{
 		Shard: m.Shard, Generation: m.Generation, From: m.To, To: m.From,
 		Journal: &peerpb.Journal{Time: x.Time, Voters: x.Voters},
-		Message: raftpb.Message{From: uint64(m.To), To: uint64(m.From), Index: x.After.Index, LogTerm: x.After.Term, Entries: x.Entries},
+		Message: raftmsg.Message{From: uint64(m.To), To: uint64(m.From), Index: x.After.Index, LogTerm: x.After.Term, Entries: x.Entries},
 	}
 	r.sentBytes.Add(float64(response.Message.Size()))
 	s.config.Network.Send(m.From.Store(), []transport.Envelope{response})

@@ -56,7 +56,7 @@ func TestBoundaryStateIsStoredRegardlessOfBatching(t *testing.T) {
 			if index == boundary {
 				entry.Data = raiseCommand().AppendTo(command.AppendHeader(nil, command.Header{Count: 1, Level: level.Newest, Boundary: true}))
 			}
-			a.enqueue(job{replica: h, run: shard.Apply{Run: fsm.Run{Entries: []raftpb.Entry{entry}}}})
+			a.enqueue(job{replica: h, run: shard.Apply{Run: fsm.Run{Entries: []*raftpb.Entry{entry}}}})
 			if index == entries || rapid.Bool().Draw(rt, "cut") {
 				a.runOnce()
 			}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -16,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A sealed replica must reach the next generation's base before it starts that generation (R20). Otherwise two
@@ -111,7 +111,7 @@ func (x *snapshotRequest) send(w *worker, to ident.PeerID) {
 	own := ident.PeerID(x.sealed.row.Peer)
 	m := transport.Envelope{
 		Shard: x.sealed.shard(), Generation: x.promised.Generation, From: own, To: to, Want: true,
-		Message: raftpb.Message{From: uint64(own), To: uint64(to)},
+		Message: raftmsg.Message{From: uint64(own), To: uint64(to)},
 	}
 	if x.wantsEntries() {
 		x.addRequest(&m)

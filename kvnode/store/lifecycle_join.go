@@ -3,12 +3,11 @@ package store
 import (
 	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A replica that lost its log has a new ID (R6). The new ID is in no Raft configuration, so the replica neither
@@ -47,7 +46,7 @@ func (w *worker) requestJoin(h *replicaHandle) {
 		o := w.outgoing(store)
 		o.envelopes = append(o.envelopes, transport.Envelope{
 			Shard: id.Shard, Generation: id.Generation, From: id.Peer, To: to, Join: true,
-			Message: raftpb.Message{From: uint64(id.Peer), To: uint64(to)},
+			Message: raftmsg.Message{From: uint64(id.Peer), To: uint64(to)},
 		})
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine/mem"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // The tests stand in the place of the placement driver here.
@@ -345,9 +346,9 @@ func TestSealReleasesAStagedSnapshot(t *testing.T) {
 		ended := false
 		r := &incomingSnapshot{store: a.Store, replica: h, space: space, done: func(bool) { ended = true }, header: snapshot.Header{
 			Shard: 1, Generation: id.Generation, From: ident.NewPeerID(2, 1, 1), To: id.Peer,
-			Message: raftpb.Message{
+			Message: raftmsg.Message{
 				Type: raftpb.MsgSnap, From: uint64(ident.NewPeerID(2, 1, 1)), To: uint64(id.Peer), Term: h.raft.Term(),
-				Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 1000, Term: h.raft.Term()}},
+				Snapshot: &raftmsg.Snapshot{Metadata: raftmsg.SnapshotMetadata{Index: 1000, Term: h.raft.Term()}},
 			},
 		}}
 		a.replicas[1].incoming, a.incomingCount = r, 1

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/kvnode/localspace"
@@ -14,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // The tail of a Raft log is its unapplied entries. A clean stop saves each tail in the database (R9). Replicas thus
@@ -111,9 +110,9 @@ func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
 	}
 	bytes := 0
 	for i := range entries {
-		e := &entries[i]
+		e := entries[i]
 		bytes += len(e.Data)
-		tail.Entries = append(tail.Entries, &localpb.Entry{Term: e.Term, Type: uint32(e.Type), Data: e.Data})
+		tail.Entries = append(tail.Entries, &localpb.Entry{Term: e.GetTerm(), Type: uint32(e.GetType()), Data: e.Data})
 	}
 	if bytes > min(maxTailBytes, room) {
 		s.log.Warn("log tail too large to save; after a reboot the replica rejoins with a new ID",
@@ -148,7 +147,7 @@ func logFromTail(row *localpb.Replica, tail *localpb.Tail, state fsm.State) (raf
 	return raftlog.Persisted{
 		Shard: ident.ShardID(row.Shard.Id), Generation: tail.Generation, Peer: ident.PeerID(tail.Peer),
 		Base: at, Entries: decodeTail(tail).entries,
-		HardState: raftpb.HardState{Term: tail.Term, Vote: tail.Vote, Commit: tail.Commit},
+		HardState: raftmsg.HardState{Term: tail.Term, Vote: tail.Vote, Commit: tail.Commit},
 	}, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // logTail is the part of a sealed replica's log that follows its applied state. Followers learn of commits late (R42),
@@ -26,13 +27,13 @@ import (
 // begins another generation. A logTail is immutable.
 type logTail struct {
 	after   raftlog.Position
-	entries []raftpb.Entry
+	entries []*raftpb.Entry
 }
 
 func decodeTail(record *localpb.Tail) logTail {
 	t := logTail{after: raftlog.Position{Index: record.AppliedIndex, Term: record.AppliedTerm}}
 	for i, e := range record.Entries {
-		t.entries = append(t.entries, raftpb.Entry{Index: t.after.Index + 1 + uint64(i), Term: e.Term, Type: raftpb.EntryType(e.Type), Data: e.Data})
+		t.entries = append(t.entries, raftmsg.Entry{Index: t.after.Index + 1 + uint64(i), Term: e.Term, Type: raftpb.EntryType(e.Type), Data: e.Data}.Raft())
 	}
 	return t
 }
@@ -40,14 +41,14 @@ func decodeTail(record *localpb.Tail) logTail {
 func (t logTail) encode() *localpb.Tail {
 	record := &localpb.Tail{AppliedIndex: t.after.Index, AppliedTerm: t.after.Term}
 	for _, e := range t.entries {
-		record.Entries = append(record.Entries, &localpb.Entry{Term: e.Term, Type: uint32(e.Type), Data: e.Data})
+		record.Entries = append(record.Entries, &localpb.Entry{Term: e.GetTerm(), Type: uint32(e.GetType()), Data: e.Data})
 	}
 	return record
 }
 
 // cut divides the entries behind a position. Both parts are empty if the log does not pass through it.
-func (t logTail) cut(at raftlog.Position) (upTo, behind []raftpb.Entry) {
-	n := 1 + slices.IndexFunc(t.entries, func(e raftpb.Entry) bool { return e.Index == at.Index && e.Term == at.Term })
+func (t logTail) cut(at raftlog.Position) (upTo, behind []*raftpb.Entry) {
+	n := 1 + slices.IndexFunc(t.entries, func(e *raftpb.Entry) bool { return e.GetIndex() == at.Index && e.GetTerm() == at.Term })
 	if n == 0 && at != t.after {
 		return nil, nil
 	}
@@ -57,8 +58,8 @@ func (t logTail) cut(at raftlog.Position) (upTo, behind []raftpb.Entry) {
 // report lists the last entry of each term.
 func (t logTail) report() (ends []*pdpb.LogPosition) {
 	for i, e := range t.entries {
-		if i+1 == len(t.entries) || t.entries[i+1].Term != e.Term {
-			ends = append(ends, &pdpb.LogPosition{Index: e.Index, Term: e.Term})
+		if i+1 == len(t.entries) || t.entries[i+1].GetTerm() != e.GetTerm() {
+			ends = append(ends, &pdpb.LogPosition{Index: e.GetIndex(), Term: e.GetTerm()})
 		}
 	}
 	return ends
@@ -78,7 +79,7 @@ func (d *sealedReplica) setTail(t logTail) {
 	bytes := 0
 	for _, e := range entries {
 		bytes += len(e.Data)
-		if bytes > maxTailBytes || ident.GenerationOf(e.Term) != d.state.Generation || endsShard(&e) {
+		if bytes > maxTailBytes || ident.GenerationOf(e.GetTerm()) != d.state.Generation || endsShard(e) {
 			return
 		}
 		d.tail.entries = append(d.tail.entries, e)

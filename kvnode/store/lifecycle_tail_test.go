@@ -3,8 +3,6 @@ package store
 import (
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -12,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // writeIntoTail acknowledges a write of "last" that one follower holds only in its log, and the other lacks. It then
@@ -93,9 +92,9 @@ func TestATailHasOnlyEntriesThatARecoveryMayApply(t *testing.T) {
 		"a later generation":  {2, term, nil, 0},
 	} {
 		d := &sealedReplica{state: fsm.State{Generation: c.generation, Applied: raftlog.Position{Index: 11, Term: c.appliedTerm}}}
-		d.setTail(logTail{raftlog.Position{Index: 10, Term: term}, []raftpb.Entry{
+		d.setTail(logTail{raftlog.Position{Index: 10, Term: term}, raftmsg.Entries{
 			{Index: 11, Term: term}, {Index: 12, Term: term}, {Index: 13, Term: term, Data: c.entry13}, {Index: 14, Term: term},
-		}})
+		}.Raft()})
 		if got := len(d.tail.entries); got != c.want {
 			t.Errorf("%s: the tail has %d entries, want %d", name, got, c.want)
 		}

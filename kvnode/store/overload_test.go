@@ -24,6 +24,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // nullNetwork is a network for a store that is alone.
@@ -280,14 +281,14 @@ func TestNothingIsAppliedAfterAFault(t *testing.T) {
 	a := newApplier(s, newWorker(s, 0))
 	defer a.close()
 	broken, other := newMachine(t, e, 1), newMachine(t, e, 2)
-	a.jobs.post(job{replica: broken, run: shard.Apply{Run: fsm.Run{Entries: []raftpb.Entry{
-		increment(1), {Index: 2, Term: 1, Data: []byte{command.Format + 1, 0}},
+	a.jobs.post(job{replica: broken, run: shard.Apply{Run: fsm.Run{Entries: []*raftpb.Entry{
+		increment(1), raftmsg.Entry{Index: 2, Term: 1, Data: []byte{command.Format + 1, 0}}.Raft(),
 	}}}})
 	a.runOnce()
 	if len(faults) != 1 || !errors.Is(faults[0], command.ErrNewerFormat) {
 		t.Fatalf("faults: %v", faults)
 	}
-	a.jobs.post(job{replica: other, run: shard.Apply{Run: fsm.Run{Entries: []raftpb.Entry{increment(1)}}}})
+	a.jobs.post(job{replica: other, run: shard.Apply{Run: fsm.Run{Entries: []*raftpb.Entry{increment(1)}}}})
 	a.runOnce()
 	for _, h := range []*replicaHandle{broken, other} {
 		if _, ok, err := h.view.Get(keys.AppendData(nil, []byte("n"))); ok || err != nil {
@@ -314,9 +315,9 @@ func newMachine(t *testing.T, e *mem.Engine, id ident.ShardID) *replicaHandle {
 	return &replicaHandle{shard: id, view: view, waits: &waits.Replica{}, machine: fsm.NewMachine(id, 0, view, state, fsm.Configuration{})}
 }
 
-func increment(index uint64) raftpb.Entry {
+func increment(index uint64) *raftpb.Entry {
 	data := command.AppendHeader(nil, command.Header{Proposer: 5, First: index, Count: 1})
-	return raftpb.Entry{Index: index, Term: 1, Data: (&command.Command{
+	return raftmsg.Entry{Index: index, Term: 1, Data: (&command.Command{
 		Kind: command.Increment, Key: []byte("n"), Number: 1,
-	}).AppendTo(data)}
+	}).AppendTo(data)}.Raft()
 }

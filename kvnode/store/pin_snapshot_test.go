@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 const (
@@ -158,7 +159,7 @@ func TestAnElectionEndsTheAttemptAtASnapshot(t *testing.T) {
 	x.passes(s.next(snapshotPin))
 	replica := x.handle().raft
 	id := replica.Identity()
-	replica.Step(id.Generation, raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(ident.NewPeerID(2, 1, 1)), To: uint64(id.Peer), Term: replica.Term() + 1})
+	replica.Step(id.Generation, raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(ident.NewPeerID(2, 1, 1)), To: uint64(id.Peer), Term: replica.Term() + 1})
 	x.workers[0].touch(x.handle())
 	x.pass(2 * time.Second)
 	x.must(putCall("b", "1")) // it leads again

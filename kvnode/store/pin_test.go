@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 const (
@@ -261,7 +262,7 @@ func TestALaterTermConfirmsNoPin(t *testing.T) {
 
 	replica := x.handle().raft
 	id, term := replica.Identity(), replica.Term()
-	replica.Step(id.Generation, raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(ident.NewPeerID(2, 1, 1)), To: uint64(id.Peer), Term: term + 1})
+	replica.Step(id.Generation, raftmsg.Message{Type: raftpb.MsgHeartbeat, From: uint64(ident.NewPeerID(2, 1, 1)), To: uint64(id.Peer), Term: term + 1})
 	w.touch(x.handle())
 	x.pass(2 * time.Second)
 	x.must(putCall("a", "1")) // it leads again

@@ -3,13 +3,12 @@ package store
 import (
 	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
@@ -231,7 +230,7 @@ func (w *worker) quiesceLeader(h *replicaHandle) bool {
 		o := w.outgoing(to.Store())
 		o.envelopes = append(o.envelopes, transport.Envelope{
 			Shard: id.Shard, Generation: id.Generation, From: id.Peer, To: to, Quiesce: true, Dead: rest.Dead,
-			Message: raftpb.Message{From: uint64(id.Peer), To: uint64(to), Term: rest.Term, Index: rest.Index, Commit: rest.Index},
+			Message: raftmsg.Message{From: uint64(id.Peer), To: uint64(to), Term: rest.Term, Index: rest.Index, Commit: rest.Index},
 		})
 	}
 	w.quiesce(h, w.store.config.Store, rest.Dead)
@@ -350,7 +349,7 @@ func (w *worker) sendHeartbeats() {
 			Stamp: stampAt(now), Echo: echo,
 			Synced:  synced,
 			Disk:    s.watchdog.Warning(),
-			Message: raftpb.Message{From: uint64(from), To: uint64(to)},
+			Message: raftmsg.Message{From: uint64(from), To: uint64(to)},
 			Room:    s.diskRoom(),
 		}})
 	}

@@ -3,13 +3,12 @@ package store
 import (
 	"context"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // recorder is the loop that writes the store's own records, such as votes, to the engine. It commits one batch per
@@ -99,7 +98,7 @@ func (w *worker) recordVote(v shard.Vote) {
 // now be sent.
 type voteRecorded struct {
 	replica *shard.Replica
-	hard    raftpb.HardState
+	hard    raftmsg.HardState
 }
 
 func (e voteRecorded) handle(w *worker) {

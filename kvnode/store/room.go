@@ -4,11 +4,10 @@ import (
 	"fmt"
 	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/peerpb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
@@ -130,7 +129,7 @@ func (wr *workerRoom) checkWrite(h *replicaHandle, r *Request) *kvpb.ErrorDetail
 // The exception is a shard in which half or more of the voters are short of disk space. That shard needs this
 // follower in order to commit deletions. Its leader refuses new data, so the follower can safely accept newly
 // proposed entries. The follower still drops older entries, which may add data.
-func (wr *workerRoom) admitAppend(h *replicaHandle, m *raftpb.Message) bool {
+func (wr *workerRoom) admitAppend(h *replicaHandle, m *raftmsg.Message) bool {
 	current := m.Commit < m.Index+uint64(len(m.Entries))
 	switch {
 	case !wr.store.diskScarce.Load():

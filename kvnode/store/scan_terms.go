@@ -3,12 +3,11 @@ package store
 import (
 	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // termChecks confirms that this store still leads some shards, for the pages of scans, for cuts and for new watches. It
@@ -140,7 +139,7 @@ func (tc *termChecks) send(store ident.StoreID, id ident.ShardID, check *peerpb.
 	from, to := ident.NewPeerID(tc.store.config.Store, tc.store.config.Boot, 1), ident.NewPeerID(store, 1, 1)
 	o := tc.worker.outgoing(store)
 	o.envelopes = append(o.envelopes, transport.Envelope{
-		Shard: id, From: from, To: to, TermCheck: check, Message: raftpb.Message{From: uint64(from), To: uint64(to)},
+		Shard: id, From: from, To: to, TermCheck: check, Message: raftmsg.Message{From: uint64(from), To: uint64(to)},
 	})
 }
 

@@ -345,7 +345,7 @@ func checkStaged(h *replicaHandle, state fsm.State, conf fsm.Configuration, stag
 	case state.Applied.Index <= own.Applied.Index:
 		return fmt.Errorf("shard %v has applied %v, the staged snapshot is only at %v", h.shard, own.Applied, state.Applied)
 	}
-	if err := conf.Equivalent(announced); err != nil {
+	if err := conf.Raft().Equivalent(announced.Raft()); err != nil {
 		return fmt.Errorf("shard %v: the configuration of the staged snapshot differs from its metadata: %w", h.shard, err)
 	}
 	return nil

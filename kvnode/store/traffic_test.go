@@ -36,7 +36,7 @@ func TestHangingCommitCountsAsSlow(t *testing.T) {
 	a := newApplier(s, w)
 	defer a.close()
 	w.applier, w.logSyncer, s.workers = a, &logSyncer{}, []*worker{w}
-	a.jobs.post(job{replica: newMachine(t, e, 1), run: shard.Apply{Run: fsm.Run{Entries: []raftpb.Entry{putting(1, 1)}}}})
+	a.jobs.post(job{replica: newMachine(t, e, 1), run: shard.Apply{Run: fsm.Run{Entries: []*raftpb.Entry{putting(1, 1)}}}})
 	applied := make(chan struct{})
 	go func() {
 		defer close(applied)

@@ -3,10 +3,9 @@ package store
 import (
 	"fmt"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // replicaRecords holds two stored facts about each replica of this store. "votes" has the replica's last Raft vote.
@@ -52,7 +51,7 @@ func (s *Store) notePossibleLoss(k replicaRecords, id ident.ShardID) {
 // A vote must be saved in both the Raft log and the engine before it is sent (R4). A crash can leave a vote in the
 // log but not in the engine. restoreVote puts such a vote into k.votes, which the store writes to the engine before
 // sending any message.
-func (h *replicaHandle) restoreVote(k replicaRecords, hard raftpb.HardState) {
+func (h *replicaHandle) restoreVote(k replicaRecords, hard raftmsg.HardState) {
 	was := k.votes[h.shard]
 	h.maxVote = max(was.GetMaxTerm(), was.GetTerm())
 	peer := uint64(h.raft.Identity().Peer)

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 
-	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/peerpb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // inbound is a received frame, which is a batch of messages. The gRPC codec (package vtcodec) decodes into it. The
@@ -109,38 +109,14 @@ func readTermCheck(from []byte, c *peerpb.TermCheck) error {
 	return nil
 }
 
-// These are the protobuf tags of the raftpb.Message fields that readMessage inspects before it decodes the message.
-const (
-	messageEntries   = 7<<3 | uint64(protowire.BytesType)
-	messageResponses = 14<<3 | uint64(protowire.BytesType)
-)
-
 // readMessage decodes a Raft message and validates the fields that etcd-raft does not check.
-func readMessage(from []byte, m *raftpb.Message) error {
-	entries := 0
-	err := fields(from, func(tag uint64, _ value) error {
-		switch tag {
-		case messageEntries:
-			entries++
-		case messageResponses:
-			// Reject a message that contains other messages. No store sends one, and decoding deeply nested messages
-			// would overflow the stack.
-			return errors.New("a message within a message")
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if entries > 0 {
-		m.Entries = make([]raftpb.Entry, 0, entries)
-	}
+func readMessage(from []byte, m *raftmsg.Message) error {
 	if err := m.Unmarshal(from); err != nil {
 		return err
 	}
 	for i := range m.Entries {
-		if want := m.Index + 1 + uint64(i); m.Entries[i].Index != want {
-			return fmt.Errorf("%v after index %d carries entry %d where %d must be", m.Type, m.Index, m.Entries[i].Index, want)
+		if want := m.Index + 1 + uint64(i); m.Entries[i].GetIndex() != want {
+			return fmt.Errorf("%v after index %d carries entry %d where %d must be", m.Type, m.Index, m.Entries[i].GetIndex(), want)
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 func TestMessagesArriveWholeAndInOrder(t *testing.T) {
@@ -19,8 +20,8 @@ func TestMessagesArriveWholeAndInOrder(t *testing.T) {
 
 		sent := []transport.Envelope{
 			appending(1, 2, 42, 200), heartbeat(1, 2, 43),
-			envelope(1, 2, raftpb.Message{Type: raftpb.MsgHeartbeatResp, Term: 7, Context: []byte("read round")}),
-			envelope(1, 2, raftpb.Message{Type: raftpb.MsgAppResp, Term: 7, Index: 9, Reject: true, RejectHint: 4}),
+			envelope(1, 2, raftmsg.Message{Type: raftpb.MsgHeartbeatResp, Term: 7, Context: []byte("read round")}),
+			envelope(1, 2, raftmsg.Message{Type: raftpb.MsgAppResp, Term: 7, Index: 9, Reject: true, RejectHint: 4}),
 		}
 		for i := range sent {
 			if dropped := one.Send(2, sent[i:i+1]); dropped != 0 {
@@ -239,7 +240,7 @@ func TestAReceiverDropsForwardedMessages(t *testing.T) {
 		two := start(t, 2)
 		stream := talk(t, two, hello(1, 2))
 		for _, kind := range []raftpb.MessageType{raftpb.MsgProp, raftpb.MsgReadIndex, raftpb.MsgSnap, raftpb.MsgStorageAppendResp} {
-			sendRaw(t, stream, envelope(1, 2, raftpb.Message{Type: kind}))
+			sendRaw(t, stream, envelope(1, 2, raftmsg.Message{Type: kind}))
 		}
 		sendBeat(t, stream, 5)
 		if got := two.host.messages(t, 1); got[0].Message.Type != raftpb.MsgHeartbeat {
@@ -265,7 +266,7 @@ func TestLocalMessagesAreNotSent(t *testing.T) {
 		local := 0
 		for number := range raftpb.MessageType_name {
 			kind := raftpb.MessageType(number)
-			dropped := one.Send(2, []transport.Envelope{envelope(1, 2, raftpb.Message{Type: kind})})
+			dropped := one.Send(2, []transport.Envelope{envelope(1, 2, raftmsg.Message{Type: kind})})
 			if travels := dropped == 0; travels != travelling[kind] {
 				t.Errorf("%v travels: %v", kind, travels)
 			}

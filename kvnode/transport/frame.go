@@ -131,10 +131,8 @@ func putEnvelope(to []byte, end int, e *Envelope) (start int, err error) {
 	if e.Join {
 		at = putNumber(to, at, envelopeJoin, 1)
 	}
-	n, err := e.Message.MarshalToSizedBuffer(to[:at])
-	if err != nil {
-		return 0, err
-	}
+	n := e.Message.Size()
+	e.Message.AppendTo(to[at-n : at-n : at])
 	at = protohelpers.EncodeVarint(to, at-n, uint64(n))
 	at = putTag(to, at, envelopeMessage)
 	at = putNumber(to, at, envelopeTo, uint64(e.To))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/peerpb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // outbound writes the frame of peer.proto at exactly the predicted size, and inbound reads it
@@ -29,10 +30,7 @@ func TestFramesMatchTheProtoEncoding(t *testing.T) {
 			t.Fatalf("%d envelopes became %v", len(sent), contract)
 		}
 		for i, e := range contract.GetEnvelopes() {
-			message, err := sent[i].Message.Marshal()
-			if err != nil {
-				t.Fatal(err)
-			}
+			message := sent[i].Message.Marshal()
 			if e.GetShard() != uint64(sent[i].Shard) || e.GetGeneration() != sent[i].Generation || e.GetRoom() != sent[i].Room ||
 				e.GetFrom() != uint64(sent[i].From) || e.GetTo() != uint64(sent[i].To) || !bytes.Equal(e.GetMessage(), message) ||
 				e.GetJoin() != sent[i].Join || e.GetWant() != sent[i].Want || e.GetSleep() != sent[i].Quiesce ||
@@ -71,12 +69,10 @@ func TestDecodedFramesDoNotAliasTheBuffer(t *testing.T) {
 
 func TestMalformedMessages(t *testing.T) {
 	gap := appending(5, []byte("a"), []byte("b"))
-	gap.Message.Entries[1].Index = 8
+	*gap.Message.Entries[1].Index = 8
 	early := appending(5, []byte("a"))
-	early.Message.Entries[0].Index = 4
-	nested := appending(5)
-	nested.Message.Responses = []raftpb.Message{{}}
-	for name, e := range map[string]Envelope{"a gap": gap, "an early entry": early, "a nested message": nested} {
+	*early.Message.Entries[0].Index = 4
+	for name, e := range map[string]Envelope{"a gap": gap, "an early entry": early} {
 		if err := new(inbound).UnmarshalVT(marshal(t, []Envelope{e})); err == nil {
 			t.Errorf("%s passes", name)
 		}
@@ -102,7 +98,7 @@ func TestDeepNestingIsRefused(t *testing.T) {
 func FuzzFrame(f *testing.F) {
 	f.Add(marshal(f, nil))
 	f.Add(marshal(f, []Envelope{appending(9, []byte("a"), nil, []byte("ccc"))}))
-	f.Add(marshal(f, []Envelope{{Shard: 1, From: 2, To: 3, Message: raftpb.Message{Type: raftpb.MsgHeartbeat, Context: []byte("x")}}, {}}))
+	f.Add(marshal(f, []Envelope{{Shard: 1, From: 2, To: 3, Message: raftmsg.Message{Type: raftpb.MsgHeartbeat, Context: []byte("x")}}, {}}))
 	f.Add([]byte{0x12, 0x02, 0x2a, 0x00})
 	f.Add([]byte{0x0a, 0x00})
 	f.Add([]byte("\x9d\x88\x99\xd500000")) // a field number beyond the greatest
@@ -133,7 +129,7 @@ func anyEnvelope() *rapid.Generator[Envelope] {
 			From:       ident.PeerID(number.Draw(t, "from")),
 			To:         ident.PeerID(number.Draw(t, "to")),
 			Join:       rapid.Bool().Draw(t, "join"), Want: rapid.Bool().Draw(t, "want"),
-			Message: raftpb.Message{
+			Message: raftmsg.Message{
 				Type: raftpb.MessageType(rapid.IntRange(0, 23).Draw(t, "type")),
 				From: number.Draw(t, "sender"), To: number.Draw(t, "addressee"),
 				Term: number.Draw(t, "term"), LogTerm: number.Draw(t, "log term"),
@@ -156,18 +152,18 @@ func anyEnvelope() *rapid.Generator[Envelope] {
 			e.Dead = append(e.Dead, ident.StoreID(1+number.Draw(t, "dead store")/2))
 		}
 		for i := range rapid.IntRange(0, 3).Draw(t, "entries") {
-			e.Message.Entries = append(e.Message.Entries, raftpb.Entry{
+			e.Message.Entries = append(e.Message.Entries, raftmsg.Entry{
 				Term: number.Draw(t, "entry's term"), Index: e.Message.Index + 1 + uint64(i), Data: data.Draw(t, "data"),
-			})
+			}.Raft())
 		}
 		return e
 	})
 }
 
 func appending(after uint64, data ...[]byte) Envelope {
-	e := Envelope{Shard: 17, Generation: 3, From: 1 << 42, To: 2 << 42, Message: raftpb.Message{Type: raftpb.MsgApp, Term: 7, Index: after}}
+	e := Envelope{Shard: 17, Generation: 3, From: 1 << 42, To: 2 << 42, Message: raftmsg.Message{Type: raftpb.MsgApp, Term: 7, Index: after}}
 	for i, d := range data {
-		e.Message.Entries = append(e.Message.Entries, raftpb.Entry{Term: 7, Index: after + 1 + uint64(i), Data: d})
+		e.Message.Entries = append(e.Message.Entries, raftmsg.Entry{Term: 7, Index: after + 1 + uint64(i), Data: d}.Raft())
 	}
 	return e
 }

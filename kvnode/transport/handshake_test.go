@@ -318,10 +318,7 @@ func sendBeat(t *testing.T, stream conversation, number uint64) {
 // sendRaw sends an envelope past the checks of a sender.
 func sendRaw(t *testing.T, stream conversation, e transport.Envelope) {
 	t.Helper()
-	message, err := e.Message.Marshal()
-	if err != nil {
-		t.Fatal(err)
-	}
+	message := e.Message.Marshal()
 	frame := &peerpb.Frame{Envelopes: []*peerpb.Envelope{{
 		Shard: uint64(e.Shard), Generation: e.Generation, From: uint64(e.From), To: uint64(e.To), Message: message,
 	}}}

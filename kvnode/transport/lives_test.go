@@ -13,10 +13,7 @@ func TestAStoreThatLacksWhatItsHeartbeatsReportedIsRefused(t *testing.T) {
 		two := start(t, 2)
 		first := talk(t, two, hello(1, 2))
 		beat := heartbeat(1, 2, 1)
-		message, err := beat.Message.Marshal()
-		if err != nil {
-			t.Fatal(err)
-		}
+		message := beat.Message.Marshal()
 		reported := &peerpb.Envelope{From: uint64(beat.From), To: uint64(beat.To), Message: message, Nonce: 1, SyncedSequence: 100}
 		if err := first.Send(&peerpb.Frame{Envelopes: []*peerpb.Envelope{reported}}); err != nil {
 			t.Fatal(err)
@@ -28,7 +25,7 @@ func TestAStoreThatLacksWhatItsHeartbeatsReportedIsRefused(t *testing.T) {
 
 		reverted := hello(1, 2)
 		reverted.SyncedSequence = 99
-		_, err = talk(t, two, reverted).Recv()
+		_, err := talk(t, two, reverted).Recv()
 		wantRefusal(t, err, peerpb.Refusal_REFUSAL_STALE_BOOT)
 
 		restarted := hello(1, 2)

@@ -27,6 +27,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -337,18 +338,18 @@ func peer(store ident.StoreID) ident.PeerID { return ident.NewPeerID(store, 1, 1
 
 // heartbeat is a heartbeat numbered by its commit index.
 func heartbeat(from, to ident.StoreID, number uint64) transport.Envelope {
-	return envelope(from, to, raftpb.Message{Type: raftpb.MsgHeartbeat, Term: 7, Commit: number})
+	return envelope(from, to, raftmsg.Message{Type: raftpb.MsgHeartbeat, Term: 7, Commit: number})
 }
 
 // appending carries one entry with so many bytes.
 func appending(from, to ident.StoreID, index uint64, bytes int) transport.Envelope {
-	return envelope(from, to, raftpb.Message{
+	return envelope(from, to, raftmsg.Message{
 		Type: raftpb.MsgApp, Term: 7, LogTerm: 7, Index: index - 1,
-		Entries: []raftpb.Entry{{Term: 7, Index: index, Data: make([]byte, bytes)}},
+		Entries: raftmsg.Entries{{Term: 7, Index: index, Data: make([]byte, bytes)}}.Raft(),
 	})
 }
 
-func envelope(from, to ident.StoreID, m raftpb.Message) transport.Envelope {
+func envelope(from, to ident.StoreID, m raftmsg.Message) transport.Envelope {
 	m.From, m.To = uint64(peer(from)), uint64(peer(to))
 	return transport.Envelope{Shard: 17, Generation: 3, From: peer(from), To: peer(to), Message: m}
 }

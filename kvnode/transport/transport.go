@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Envelope is one message between stores, with its sender and recipient. It usually holds a Raft message. The fields
@@ -23,7 +23,7 @@ type Envelope struct {
 	Shard      ident.ShardID
 	Generation uint32
 	From, To   ident.PeerID
-	Message    raftpb.Message
+	Message    raftmsg.Message
 	// Join says that the sender asks to join the group. Such an envelope has no Raft message.
 	Join bool
 	// Quiesce is set when the leader of an idle Raft group stops ticking it, and asks a follower to stop too. The

@@ -11,13 +11,14 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Configuration holds the group's membership, the index of the entry that set the membership, and the state needed to
 // reject stale membership changes.
 type Configuration struct {
 	Index uint64
-	raftpb.ConfState
+	raftmsg.ConfState
 	// Fence is the highest applied fence. Membership changes that carry a lower fence are rejected.
 	Fence command.Fence
 	// Departed holds, for each store, the highest replica ID that was removed from the group. The IDs are in
@@ -55,9 +56,9 @@ func (c *Configuration) Members() []ident.PeerID {
 // After returns the configuration that results from a membership change entry. Every replica computes the same
 // result. A stale change returns a rejectedChange error, and the Machine skips the entry. Any other error is a fault.
 func (c *Configuration) After(e *raftpb.Entry) (Reconfiguration, error) {
-	var change raftpb.ConfChangeV2
-	if e.Type != raftpb.EntryConfChangeV2 {
-		return Reconfiguration{}, fmt.Errorf("an entry of type %v, which this version does not know", e.Type)
+	var change raftmsg.ConfChangeV2
+	if e.GetType() != raftpb.EntryConfChangeV2 {
+		return Reconfiguration{}, fmt.Errorf("an entry of type %v, which this version does not know", e.GetType())
 	}
 	if err := change.Unmarshal(e.Data); err != nil {
 		return Reconfiguration{}, fmt.Errorf("read the change of the configuration: %w", err)
@@ -66,11 +67,11 @@ func (c *Configuration) After(e *raftpb.Entry) (Reconfiguration, error) {
 	if err != nil {
 		return Reconfiguration{}, err
 	}
-	state, err := c.changed(&change, e.Index)
+	state, err := c.changed(change.Raft(), e.GetIndex())
 	if err != nil {
 		return Reconfiguration{}, fmt.Errorf("change the configuration %v by %v: %w", c.ConfState, change, err)
 	}
-	next := Configuration{Index: e.Index, ConfState: state, Fence: c.Fence, Departed: c.Departed}
+	next := Configuration{Index: e.GetIndex(), ConfState: state, Fence: c.Fence, Departed: c.Departed}
 	if next.Fence.Less(plan.Fence) {
 		next.Fence = plan.Fence
 	}
@@ -80,12 +81,12 @@ func (c *Configuration) After(e *raftpb.Entry) (Reconfiguration, error) {
 
 // changed returns the Raft configuration that results from a membership change. It uses etcd-raft's own code to
 // compute it.
-func (c *Configuration) changed(change *raftpb.ConfChangeV2, index uint64) (raftpb.ConfState, error) {
+func (c *Configuration) changed(change *raftpb.ConfChangeV2, index uint64) (raftmsg.ConfState, error) {
 	trk := tracker.MakeProgressTracker(1, 0)
 	changer := confchange.Changer{Tracker: trk, LastIndex: index}
-	config, progress, err := confchange.Restore(changer, c.ConfState)
+	config, progress, err := confchange.Restore(changer, c.Raft())
 	if err != nil {
-		return raftpb.ConfState{}, fmt.Errorf("restore it: %w", err)
+		return raftmsg.ConfState{}, fmt.Errorf("restore it: %w", err)
 	}
 	changer.Tracker.Config, changer.Tracker.Progress = config, progress
 	if change.LeaveJoint() {
@@ -96,17 +97,17 @@ func (c *Configuration) changed(change *raftpb.ConfChangeV2, index uint64) (raft
 		config, progress, err = changer.Simple(change.Changes...)
 	}
 	if err != nil {
-		return raftpb.ConfState{}, err
+		return raftmsg.ConfState{}, err
 	}
 	trk.Config, trk.Progress = config, progress
-	return trk.ConfState(), nil
+	return raftmsg.ConfStateOf(trk.ConfState()), nil
 }
 
 // Reconfiguration describes a change to the shard's Configuration that the state machine has applied.
 type Reconfiguration struct {
 	// Change is the membership change. It is nil if the entry has only raised the fence, or has ended the shard for a
 	// split.
-	Change *raftpb.ConfChangeV2
+	Change *raftmsg.ConfChangeV2
 	Conf   Configuration
 }
 

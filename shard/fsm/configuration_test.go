@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // replicaID is the n-th replica ID of a store.
@@ -24,15 +25,15 @@ func under(term, number uint64) command.Fence { return command.Fence{Term: term,
 func TestEveryReplicaRejectsTheSameChanges(t *testing.T) {
 	conf := Configuration{
 		Index: 40, Fence: command.Fence{Term: 5, Number: 3}, Departed: []ident.PeerID{ident.PeerID(replicaID(3, 2)), ident.PeerID(replicaID(9, 1))},
-		ConfState: raftpb.ConfState{Voters: []uint64{replicaID(1, 1), replicaID(2, 1), replicaID(3, 5)}},
+		ConfState: raftmsg.ConfState{Voters: []uint64{replicaID(1, 1), replicaID(2, 1), replicaID(3, 5)}},
 	}
-	add := func(peer uint64) []raftpb.ConfChangeSingle {
-		return []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddNode, NodeID: peer}}
+	add := func(peer uint64) []raftmsg.ConfChangeSingle {
+		return []raftmsg.ConfChangeSingle{{Type: raftpb.ConfChangeAddNode, NodeID: peer}}
 	}
 	for _, c := range []struct {
 		what    string
 		plan    *Plan
-		changes []raftpb.ConfChangeSingle
+		changes []raftmsg.ConfChangeSingle
 		why     string
 	}{
 		{"a newcomer", &Plan{40, under(5, 4)}, add(replicaID(4, 1)), ""},
@@ -43,24 +44,21 @@ func TestEveryReplicaRejectsTheSameChanges(t *testing.T) {
 		{"an earlier configuration", &Plan{39, under(5, 4)}, add(replicaID(4, 1)), "planned on configuration 39"},
 		{"an ID that left", &Plan{40, under(5, 4)}, add(replicaID(9, 1)), "has left"},
 		{"an ID older than one that left", &Plan{40, under(5, 4)}, add(replicaID(3, 1)), "has left"},
-		{"a new ID, without a plan", nil, append(add(replicaID(2, 2)), raftpb.ConfChangeSingle{Type: raftpb.ConfChangeRemoveNode, NodeID: replicaID(2, 1)}), ""},
+		{"a new ID, without a plan", nil, append(add(replicaID(2, 2)), raftmsg.ConfChangeSingle{Type: raftpb.ConfChangeRemoveNode, NodeID: replicaID(2, 1)}), ""},
 		{"an ID that left, without a plan", nil, add(replicaID(3, 2)), "has left"},
 		{"a second ID of a store", &Plan{40, under(5, 4)}, add(replicaID(2, 2)), "conflicts with replica"},
-		{"an older ID in place of a newer", &Plan{40, under(5, 4)}, append(add(replicaID(3, 4)), raftpb.ConfChangeSingle{
+		{"an older ID in place of a newer", &Plan{40, under(5, 4)}, append(add(replicaID(3, 4)), raftmsg.ConfChangeSingle{
 			Type: raftpb.ConfChangeRemoveNode, NodeID: replicaID(3, 5),
 		}), "is older than"},
-		{"it goes, and has gone already", &Plan{40, under(5, 4)}, []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeRemoveNode, NodeID: replicaID(9, 1)}}, ""},
+		{"it goes, and has gone already", &Plan{40, under(5, 4)}, []raftmsg.ConfChangeSingle{{Type: raftpb.ConfChangeRemoveNode, NodeID: replicaID(9, 1)}}, ""},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			change := raftpb.ConfChangeV2{Changes: c.changes}
+			change := raftmsg.ConfChangeV2{Changes: c.changes}
 			if c.plan != nil {
 				change.Context = c.plan.Encode()
 			}
-			data, err := change.Marshal()
-			if err != nil {
-				t.Fatal(err)
-			}
-			_, err = conf.After(&raftpb.Entry{Type: raftpb.EntryConfChangeV2, Index: 50, Data: data})
+			data := change.Marshal()
+			_, err := conf.After(raftmsg.Entry{Type: raftpb.EntryConfChangeV2, Index: 50, Data: data}.Raft())
 			var rejected *rejectedChange
 			switch {
 			case c.why == "" && err != nil:
@@ -75,19 +73,16 @@ func TestEveryReplicaRejectsTheSameChanges(t *testing.T) {
 // After any change, every former member counts as departed and the fence has not fallen.
 func TestFormerMembersAreDeparted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		conf := Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{replicaID(1, 1), replicaID(2, 1), replicaID(3, 1)}}}
+		conf := Configuration{Index: 1, ConfState: raftmsg.ConfState{Voters: []uint64{replicaID(1, 1), replicaID(2, 1), replicaID(3, 1)}}}
 		ever := map[ident.PeerID]bool{}
 		for index := uint64(2); index < 20; index++ {
 			before := conf
-			change := raftpb.ConfChangeV2{}
+			change := raftmsg.ConfChangeV2{}
 			if !conf.Joint() {
 				change = drawChange(t, &conf)
 			}
-			data, err := change.Marshal()
-			if err != nil {
-				t.Fatal(err)
-			}
-			next, err := conf.After(&raftpb.Entry{Type: raftpb.EntryConfChangeV2, Index: index, Data: data})
+			data := change.Marshal()
+			next, err := conf.After(raftmsg.Entry{Type: raftpb.EntryConfChangeV2, Index: index, Data: data}.Raft())
 			if err != nil {
 				continue // rejected, or no voter would remain
 			}
@@ -107,10 +102,10 @@ func TestFormerMembersAreDeparted(t *testing.T) {
 	})
 }
 
-func drawChange(t *rapid.T, conf *Configuration) raftpb.ConfChangeV2 {
-	change := raftpb.ConfChangeV2{Context: Plan{conf.Index, under(1, rapid.Uint64Range(0, 50).Draw(t, "number"))}.Encode()}
+func drawChange(t *rapid.T, conf *Configuration) raftmsg.ConfChangeV2 {
+	change := raftmsg.ConfChangeV2{Context: Plan{conf.Index, under(1, rapid.Uint64Range(0, 50).Draw(t, "number"))}.Encode()}
 	for range rapid.IntRange(1, 3).Draw(t, "changes") {
-		change.Changes = append(change.Changes, raftpb.ConfChangeSingle{
+		change.Changes = append(change.Changes, raftmsg.ConfChangeSingle{
 			Type: rapid.SampledFrom([]raftpb.ConfChangeType{
 				raftpb.ConfChangeAddNode, raftpb.ConfChangeAddLearnerNode, raftpb.ConfChangeRemoveNode,
 			}).Draw(t, "kind"),
@@ -121,10 +116,7 @@ func drawChange(t *rapid.T, conf *Configuration) raftpb.ConfChangeV2 {
 }
 
 func FuzzConfigurations(f *testing.F) {
-	whole, err := (&Configuration{Index: 3, Fence: under(1, 2), Departed: []ident.PeerID{7}}).encode()
-	if err != nil {
-		f.Fatal(err)
-	}
+	whole := (&Configuration{Index: 3, Fence: under(1, 2), Departed: []ident.PeerID{7}}).encode()
 	f.Add(whole)
 	f.Add(Plan{3, under(1, 2)}.Encode())
 	f.Add([]byte{confFormat, 1, 1, 1, 255, 255, 255, 255, 15})
@@ -138,16 +130,13 @@ func FuzzConfigurations(f *testing.F) {
 		if err != nil {
 			return
 		}
-		once, err := c.encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		once := c.encode()
 		again, err := parseConfiguration(once)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if twice, err := again.encode(); err != nil || !bytes.Equal(once, twice) {
-			t.Fatalf("%x became %x, %v", once, twice, err)
+		if twice := again.encode(); !bytes.Equal(once, twice) {
+			t.Fatalf("%x became %x", once, twice)
 		}
 	})
 }
@@ -157,15 +146,12 @@ func FuzzConfigurations(f *testing.F) {
 func TestAMachineStopsAtItsRemoval(t *testing.T) {
 	m, _ := emptyMachine(t)
 	m.peer = ident.PeerID(replicaID(2, 1))
-	m.conf = Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{replicaID(1, 1), replicaID(2, 1)}}}
-	change := raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeRemoveNode, NodeID: replicaID(2, 1)}}}
-	data, err := change.Marshal()
-	if err != nil {
-		t.Fatal(err)
-	}
+	m.conf = Configuration{Index: 1, ConfState: raftmsg.ConfState{Voters: []uint64{replicaID(1, 1), replicaID(2, 1)}}}
+	change := raftmsg.ConfChangeV2{Changes: []raftmsg.ConfChangeSingle{{Type: raftpb.ConfChangeRemoveNode, NodeID: replicaID(2, 1)}}}
+	data := change.Marshal()
 	waits := []*Proposal{{}}
 	run := Run{
-		Entries: []raftpb.Entry{{Index: 2, Term: 1}, {Index: 3, Term: 1, Type: raftpb.EntryConfChangeV2, Data: data}, {Index: 4, Term: 1}},
+		Entries: raftmsg.Entries{{Index: 2, Term: 1}, {Index: 3, Term: 1, Type: raftpb.EntryConfChangeV2, Data: data}, {Index: 4, Term: 1}}.Raft(),
 		Bound:   []Bound{{Index: 4, Proposals: waits}},
 	}
 	if err := m.Apply(&run); err != nil {
@@ -174,7 +160,7 @@ func TestAMachineStopsAtItsRemoval(t *testing.T) {
 	if at := m.State().Applied; at.Index != 3 || len(run.Bound) != 0 || len(run.Beyond) != 1 {
 		t.Errorf("it stands at %v; %d bound, %d beyond", at, len(run.Bound), len(run.Beyond))
 	}
-	later := Run{Entries: []raftpb.Entry{{Index: 5, Term: 1}}}
+	later := Run{Entries: raftmsg.Entries{{Index: 5, Term: 1}}.Raft()}
 	if err := m.Apply(&later); err != nil || m.State().Applied.Index != 3 {
 		t.Errorf("it goes on to %v: %v", m.State().Applied, err)
 	}

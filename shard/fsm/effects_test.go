@@ -3,9 +3,8 @@ package fsm
 import (
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Many small commands can each rewrite one large value. Without coalescing, every replica
@@ -25,7 +24,7 @@ func TestManyChangesOfALargeValueAreWrittenOnce(t *testing.T) {
 			for range changes {
 				data = c.AppendTo(data)
 			}
-			run := Run{Entries: []raftpb.Entry{{Index: m.State().Applied.Index + 1, Term: 1, Data: data}}}
+			run := Run{Entries: raftmsg.Entries{{Index: m.State().Applied.Index + 1, Term: 1, Data: data}}.Raft()}
 			if err := m.Apply(&run); err != nil {
 				t.Fatal(err)
 			}

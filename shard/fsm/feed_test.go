@@ -180,7 +180,7 @@ func BenchmarkRecording(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {
 					for i := range run.Entries {
-						run.Entries[i].Index = h.machine.state.Applied.Index + uint64(i+1)
+						*run.Entries[i].Index = h.machine.state.Applied.Index + uint64(i+1)
 					}
 					if err := errors.Join(h.machine.Apply(&run), h.machine.Flush(batch)); err != nil {
 						b.Fatal(err)

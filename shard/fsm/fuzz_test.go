@@ -6,12 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // FuzzRecords reads what a space may hold if its disk or a snapshot is damaged.
@@ -66,7 +65,7 @@ func applyAll(t *testing.T, apart bool, entries ...[]byte) (string, error) {
 	b := e.NewBatch()
 	defer b.Release()
 	for i, data := range entries {
-		run := Run{Entries: []raftpb.Entry{{Index: uint64(i) + 2, Term: 1, Data: data}}}
+		run := Run{Entries: raftmsg.Entries{{Index: uint64(i) + 2, Term: 1, Data: data}}.Raft()}
 		if err := m.Apply(&run); err != nil {
 			return "", err
 		}

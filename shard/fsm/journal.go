@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // The journal lets a recovery send a replica just the missing log entries, instead of all the data (R60). The state
@@ -37,7 +38,7 @@ type Excerpt struct {
 	// Voters are the voters with which the generation began. They are set only if Entries starts with the
 	// generation's first entry.
 	Voters  []uint64
-	Entries []raftpb.Entry
+	Entries []*raftpb.Entry
 }
 
 // journal collects the entries that a machine has applied since its last Flush.
@@ -53,11 +54,11 @@ func (j *journal) add(e *raftpb.Entry, s *State, c *Configuration) {
 	x := &j.pending
 	if len(x.Entries) == 0 {
 		x.After, x.Time, x.Voters = s.Applied, s.Time, nil
-		if ident.GenerationOf(s.Applied.Term) < ident.GenerationOf(e.Term) {
+		if ident.GenerationOf(s.Applied.Term) < ident.GenerationOf(e.GetTerm()) {
 			x.Voters = c.Voters
 		}
 	}
-	x.Entries = append(x.Entries, *e)
+	x.Entries = append(x.Entries, e)
 }
 
 // flush adds the buffered log entries to the batch as one journal record. Call it after adding the writes that those
@@ -77,8 +78,8 @@ func (j *journal) flush(b engine.Batch, shard ident.ShardID) {
 	j.head = appendUvarints(j.head, uint64(len(x.Entries)))
 	j.parts = append(j.parts[:0], nil)
 	for i := range x.Entries {
-		e := &x.Entries[i]
-		j.head = appendUvarints(j.head, e.Term, uint64(e.Type), uint64(len(e.Data)))
+		e := x.Entries[i]
+		j.head = appendUvarints(j.head, e.GetTerm(), uint64(e.GetType()), uint64(len(e.Data)))
 		j.parts = append(j.parts, e.Data)
 	}
 	j.parts[0] = j.head
@@ -120,7 +121,7 @@ func parseExcerpt(record []byte) (Excerpt, error) {
 	}
 	var lengths []uint64
 	for left := uvarint(); left > 0 && !ended; left-- {
-		x.Entries = append(x.Entries, raftpb.Entry{Index: x.end().Index + 1, Term: uvarint(), Type: raftpb.EntryType(uvarint())})
+		x.Entries = append(x.Entries, raftmsg.Entry{Index: x.end().Index + 1, Term: uvarint(), Type: raftpb.EntryType(uvarint())}.Raft())
 		lengths = append(lengths, uvarint())
 	}
 	for i, n := range lengths {
@@ -142,18 +143,18 @@ func (x *Excerpt) end() raftlog.Position {
 	if len(x.Entries) == 0 {
 		return x.After
 	}
-	last := &x.Entries[len(x.Entries)-1]
-	return raftlog.Position{Index: last.Index, Term: last.Term}
+	last := x.Entries[len(x.Entries)-1]
+	return raftlog.Position{Index: last.GetIndex(), Term: last.GetTerm()}
 }
 
 // skipTo drops the entries up to and including the given index, and advances x.After and x.Time to match.
 func (x *Excerpt) skipTo(index uint64) {
 	for len(x.Entries) > 0 && x.After.Index < index {
-		e := &x.Entries[0]
-		if h, _, err := command.Decode(e.Data); err == nil && e.Type == raftpb.EntryNormal {
+		e := x.Entries[0]
+		if h, _, err := command.Decode(e.Data); err == nil && e.GetType() == raftpb.EntryNormal {
 			x.Time = max(x.Time, h.Time)
 		}
-		x.After, x.Voters, x.Entries = raftlog.Position{Index: e.Index, Term: e.Term}, nil, x.Entries[1:]
+		x.After, x.Voters, x.Entries = raftlog.Position{Index: e.GetIndex(), Term: e.GetTerm()}, nil, x.Entries[1:]
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // ReadExcerpt reads the log entries in the range (after, goal] from the journal. The result can stop short of "goal",
@@ -67,8 +68,8 @@ func (x *Excerpt) extend(next Excerpt, last uint64, roomBytes *int) bool {
 		x.Time, x.Voters = next.Time, next.Voters
 	}
 	for _, e := range next.Entries {
-		*roomBytes -= e.Size()
-		if e.Index > last || (*roomBytes < 0 && len(x.Entries) > 0) {
+		*roomBytes -= raftmsg.EntrySize(e)
+		if e.GetIndex() > last || (*roomBytes < 0 && len(x.Entries) > 0) {
 			return false
 		}
 		x.Entries = append(x.Entries, e)

@@ -3,12 +3,11 @@ package fsm
 import (
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 func positionIn(generation, index uint64) raftlog.Position {
@@ -19,7 +18,7 @@ func positionIn(generation, index uint64) raftlog.Position {
 // The time of each entry is its index.
 func branchedJournal(t *testing.T) *mem.Engine {
 	e := mem.New(mem.Options{})
-	conf := Configuration{ConfState: raftpb.ConfState{Voters: []uint64{7}}}
+	conf := Configuration{ConfState: raftmsg.ConfState{Voters: []uint64{7}}}
 	for _, batch := range [][2]raftlog.Position{
 		{positionIn(1, 5), positionIn(1, 12)},
 		{positionIn(1, 10), positionIn(1, 20)},
@@ -28,8 +27,8 @@ func branchedJournal(t *testing.T) *mem.Engine {
 		var j journal
 		from, to := batch[0], batch[1]
 		for i := from.Index + 1; i <= to.Index; i++ {
-			entry := raftpb.Entry{Index: i, Term: to.Term, Data: command.AppendHeader(nil, command.Header{Time: i})}
-			j.add(&entry, &State{Applied: from, Time: from.Index}, &conf)
+			entry := raftmsg.Entry{Index: i, Term: to.Term, Data: command.AppendHeader(nil, command.Header{Time: i})}.Raft()
+			j.add(entry, &State{Applied: from, Time: from.Index}, &conf)
 		}
 		b := e.NewBatch()
 		b.Put(engine.Local, []byte("k"), nil)

@@ -4,11 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 func putProposal() *Proposal {
@@ -23,7 +22,7 @@ func raiseProposal() *Proposal {
 func runOf(m *Machine, l level.Level, p *Proposal) *Run {
 	index, proposals := m.State().Applied.Index+1, []*Proposal{p}
 	data := EncodeEntry(command.Header{Proposer: 1, First: index, Count: 1, Level: l}, proposals, 0)
-	return &Run{Entries: []raftpb.Entry{{Index: index, Term: 1, Data: data}}, Bound: []Bound{{index, proposals}}}
+	return &Run{Entries: raftmsg.Entries{{Index: index, Term: 1, Data: data}}.Raft(), Bound: []Bound{{index, proposals}}}
 }
 
 func TestTheStateDecidesWhetherAnEntryHasEffect(t *testing.T) {

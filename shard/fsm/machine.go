@@ -152,22 +152,22 @@ func (m *Machine) Apply(run *Run) error {
 			bound = nil
 			break
 		}
-		e := &run.Entries[i]
-		invariant.True(e.Index == m.state.Applied.Index+1,
-			"machine of shard %v applies %d after %d", m.shard, e.Index, m.state.Applied.Index)
+		e := run.Entries[i]
+		invariant.True(e.GetIndex() == m.state.Applied.Index+1,
+			"machine of shard %v applies %d after %d", m.shard, e.GetIndex(), m.state.Applied.Index)
 		var proposals []*Proposal
-		if len(bound) > 0 && bound[0].Index == e.Index {
+		if len(bound) > 0 && bound[0].Index == e.GetIndex() {
 			proposals, bound = bound[0].Proposals, bound[1:]
 		}
 		m.journal.add(e, &m.state, &m.conf)
 		written := len(m.overlay.written)
 		if err := m.applyEntry(e, run, proposals); err != nil {
-			return fmt.Errorf("shard %v, entry %d of term %d: %w", m.shard, e.Index, e.Term, err)
+			return fmt.Errorf("shard %v, entry %d of term %d: %w", m.shard, e.GetIndex(), e.GetTerm(), err)
 		}
 		if m.feed.Recording {
 			m.record(m.overlay.written[written:])
 		}
-		m.state.Applied = raftlog.Position{Index: e.Index, Term: e.Term}
+		m.state.Applied = raftlog.Position{Index: e.GetIndex(), Term: e.GetTerm()}
 		run.Full = m.overlay.bytes+m.trees.bytes >= MaxEffects
 		if run.Flusher != nil && run.Full {
 			if err := run.Flusher.FlushEarly(m); err != nil {
@@ -202,11 +202,7 @@ func (m *Machine) Flush(b engine.Batch) error {
 		return nil
 	}
 	m.changed = false
-	conf, err := m.conf.encode()
-	if err != nil {
-		return fmt.Errorf("shard %v: encode the configuration: %w", m.shard, err)
-	}
-	b.Put(m.view.Space(), keys.Configuration, conf)
+	b.Put(m.view.Space(), keys.Configuration, m.conf.encode())
 	if m.conf.End != nil {
 		b.Put(m.view.Space(), keys.End, m.conf.End.encode())
 	}
@@ -287,7 +283,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		refuseAfterEnd(proposals)
 		return nil
 	}
-	if e.Type != raftpb.EntryNormal {
+	if e.GetType() != raftpb.EntryNormal {
 		return m.reconfigure(e, run)
 	}
 	if len(e.Data) == 0 {
@@ -308,7 +304,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		m.noteEntryTime(h.Time)
 		m.state.Time = max(m.state.Time, h.Time)
 		m.thawLapsed()
-		m.state.LastLeader = LastLeader{Term: e.Term, Leader: h.Proposer}
+		m.state.LastLeader = LastLeader{Term: e.GetTerm(), Leader: h.Proposer}
 	}
 	m.evaluator.WantsEdits = m.feed.IsHeld(m.state.Time)
 	d.Buffers = command.BorrowBuffers()
@@ -341,7 +337,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		m.overlay.commit = uint32(n)
 		m.notePastExpiries(&c)
 		mark := m.beginCost(&c, run.Stopwatch)
-		outcome, err := m.applyOnce(&c, e.Index)
+		outcome, err := m.applyOnce(&c, e.GetIndex())
 		m.frozen = freezeClock{}
 		if err != nil {
 			return err
@@ -359,7 +355,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	// corruption has damaged the entry, so that decoding stopped early. Even then the replicas do not diverge,
 	// because they all stop at the same command.
 	invariant.True(len(proposals) == 0 || len(proposals) == n,
-		"shard %v, entry %d: %d proposals wait for %d commands (%v)", m.shard, e.Index, len(proposals), n, d.Err())
+		"shard %v, entry %d: %d proposals wait for %d commands (%v)", m.shard, e.GetIndex(), len(proposals), n, d.Err())
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // harness is a machine over an engine, and what has not reached it yet.
@@ -76,7 +77,7 @@ func (h *harness) endEntry() {
 	}
 	h.index++
 	data := EncodeEntry(command.Header{Proposer: 1, First: h.index, Time: h.now, Count: len(h.entry), HistoryID: h.historyID}, h.entry, 0)
-	h.run.Entries = append(h.run.Entries, raftpb.Entry{Index: h.index, Term: 1, Data: data})
+	h.run.Entries = append(h.run.Entries, raftmsg.Entry{Index: h.index, Term: 1, Data: data}.Raft())
 	h.run.Bound = append(h.run.Bound, Bound{Index: h.index, Proposals: h.entry})
 	h.entry = nil
 }
@@ -161,15 +162,15 @@ func (h *harness) compare(model map[string]keys.Record) {
 func TestAnEntryOfALaterVersionStopsTheMachine(t *testing.T) {
 	for _, c := range []struct {
 		what  string
-		entry raftpb.Entry
+		entry *raftpb.Entry
 		want  string
 	}{
-		{"a later format", raftpb.Entry{Index: 2, Term: 1, Data: []byte{command.Format + 1, 1}}, "later version"},
-		{"a change of members in the former form", raftpb.Entry{Index: 2, Term: 1, Type: raftpb.EntryConfChange}, "EntryConfChange"},
+		{"a later format", raftmsg.Entry{Index: 2, Term: 1, Data: []byte{command.Format + 1, 1}}.Raft(), "later version"},
+		{"a change of members in the former form", raftmsg.Entry{Index: 2, Term: 1, Type: raftpb.EntryConfChange}.Raft(), "EntryConfChange"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			m, _ := emptyMachine(t)
-			err := m.Apply(&Run{Entries: []raftpb.Entry{c.entry}})
+			err := m.Apply(&Run{Entries: []*raftpb.Entry{c.entry}})
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Fatalf("got %v, want an error that says %q", err, c.want)
 			}
@@ -181,8 +182,8 @@ func TestAnEntryOfALaterVersionStopsTheMachine(t *testing.T) {
 func TestADamagedEntryHasNoEffect(t *testing.T) {
 	m, _ := emptyMachine(t)
 	for i, data := range [][]byte{{0}, {command.Format}, {command.Format, 1, 1, 1, 3, 9}} {
-		e := raftpb.Entry{Index: uint64(i + 2), Term: 1, Data: data}
-		if err := m.Apply(&Run{Entries: []raftpb.Entry{e}}); err != nil {
+		e := raftmsg.Entry{Index: uint64(i + 2), Term: 1, Data: data}.Raft()
+		if err := m.Apply(&Run{Entries: []*raftpb.Entry{e}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -195,7 +196,7 @@ func TestADamagedEntryHasNoEffect(t *testing.T) {
 func TestAStoppedMachineStandsAtItsLastCommit(t *testing.T) {
 	m, _ := emptyMachine(t)
 	apply := func(index uint64) error {
-		return m.Apply(&Run{Entries: []raftpb.Entry{{Index: index, Term: 1}}})
+		return m.Apply(&Run{Entries: raftmsg.Entries{{Index: index, Term: 1}}.Raft()})
 	}
 	if err := apply(2); err != nil {
 		t.Fatal(err)
@@ -218,8 +219,8 @@ func TestShardTimeNeverGoesBackwards(t *testing.T) {
 	m, _ := emptyMachine(t)
 	for i, now := range []uint64{500, 300} {
 		h := command.Header{Proposer: ident.PeerID(1), First: uint64(i + 1), Time: now}
-		e := raftpb.Entry{Index: uint64(i + 2), Term: 1, Data: command.AppendHeader(nil, h)}
-		if err := m.Apply(&Run{Entries: []raftpb.Entry{e}}); err != nil {
+		e := raftmsg.Entry{Index: uint64(i + 2), Term: 1, Data: command.AppendHeader(nil, h)}.Raft()
+		if err := m.Apply(&Run{Entries: []*raftpb.Entry{e}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -3,13 +3,12 @@ package fsm
 import (
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 const modeTimeMs = 1_800_000_000_000
@@ -33,7 +32,7 @@ func (x *modeRig) do(c command.Command) effect.Outcome {
 	}
 	index, proposals := x.State().Applied.Index+1, []*Proposal{{Command: c}}
 	data := EncodeEntry(command.Header{Proposer: 1, First: index, Count: 1, Time: modeTimeMs}, proposals, 0)
-	x.must(x.Apply(&Run{Entries: []raftpb.Entry{{Index: index, Term: 1, Data: data}}, Bound: []Bound{{index, proposals}}}))
+	x.must(x.Apply(&Run{Entries: raftmsg.Entries{{Index: index, Term: 1, Data: data}}.Raft(), Bound: []Bound{{index, proposals}}}))
 	b := x.engine.NewBatch()
 	defer b.Release()
 	x.must(x.Flush(b))

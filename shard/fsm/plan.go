@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // The placement driver's instructions to change the membership may be late, duplicated, or sent by a driver that no
@@ -65,7 +66,7 @@ func reject(format string, args ...any) error { return &rejectedChange{fmt.Sprin
 
 // validate checks a membership change, and returns an error if it must be rejected. Otherwise it returns the Plan. The
 // Plan is zero if the Raft group proposed the change on its own.
-func (c *Configuration) validate(change *raftpb.ConfChangeV2) (Plan, error) {
+func (c *Configuration) validate(change *raftmsg.ConfChangeV2) (Plan, error) {
 	if err := c.validateIDs(change.Changes); err != nil {
 		return Plan{}, err
 	}
@@ -89,7 +90,7 @@ func (c *Configuration) validate(change *raftpb.ConfChangeV2) (Plan, error) {
 // validateIDs rejects a membership change that adds a replica ID which has left the group (R7a). It also rejects a
 // change that would give one store two replica IDs in the group, because a store runs only one replica of a shard
 // (R2).
-func (c *Configuration) validateIDs(changes []raftpb.ConfChangeSingle) error {
+func (c *Configuration) validateIDs(changes []raftmsg.ConfChangeSingle) error {
 	members, stay := c.Members(), c.Members()
 	for i := range changes {
 		stay = slices.DeleteFunc(stay, func(p ident.PeerID) bool { return uint64(p) == changes[i].NodeID })

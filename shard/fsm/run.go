@@ -10,7 +10,7 @@ import (
 // Run is a sequence of committed entries that the state machine applies together. It also holds this replica's
 // proposals for those entries.
 type Run struct {
-	Entries []raftpb.Entry
+	Entries []*raftpb.Entry
 	Bound   []Bound
 	Flusher Flusher // commits the buffered writes if they grow large; may be nil
 	Cache   *Cache  // may be nil; a machine keeps using the first Cache that it gets
@@ -67,8 +67,8 @@ func (r *Run) Bytes() int {
 func (r *Run) HasLastPiece() bool {
 	var c command.Command
 	for i := range r.Entries {
-		e := &r.Entries[i]
-		if e.Type != raftpb.EntryNormal || len(e.Data) == 0 {
+		e := r.Entries[i]
+		if e.GetType() != raftpb.EntryNormal || len(e.Data) == 0 {
 			continue
 		}
 		for _, d, err := command.Decode(e.Data); err == nil && d.Next(&c); {
@@ -82,12 +82,12 @@ func (r *Run) HasLastPiece() bool {
 
 // Boundary reports whether r consists of an entry that must be applied on its own, such as RaiseLevel. The engine
 // batch must be committed right after such an entry (L5).
-func (r *Run) Boundary() bool { return len(r.Entries) == 1 && IsBoundary(&r.Entries[0]) }
+func (r *Run) Boundary() bool { return len(r.Entries) == 1 && IsBoundary(r.Entries[0]) }
 
 // IsBoundary reports whether an entry must be applied on its own, with the engine batch committed right after it
 // (L5).
 func IsBoundary(e *raftpb.Entry) bool {
-	return e.Type == raftpb.EntryNormal && command.IsBoundary(e.Data)
+	return e.GetType() == raftpb.EntryNormal && command.IsBoundary(e.Data)
 }
 
 // Reconfigured reports whether the applied entries have changed the members, raised the fence, or completed a split

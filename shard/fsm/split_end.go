@@ -49,7 +49,7 @@ func (m *Machine) applySplit(c *command.Command, e *raftpb.Entry, run *Run) {
 		run.Marked = c.Value
 		return
 	}
-	m.conf.End = &End{At: raftlog.Position{Index: e.Index, Term: e.Term}, Split: bytes.Clone(c.Value)}
+	m.conf.End = &End{At: raftlog.Position{Index: e.GetIndex(), Term: e.GetTerm()}, Split: bytes.Clone(c.Value)}
 	m.changed = true
 	run.Changes = append(run.Changes, Reconfiguration{Conf: m.conf})
 }

@@ -178,7 +178,7 @@ func (s *State) parseGates(b []byte) (err error) {
 	return err
 }
 
-func (c *Configuration) encode() ([]byte, error) {
+func (c *Configuration) encode() []byte {
 	b := []byte{confFormat}
 	for _, v := range []uint64{c.Index, c.Fence.Term, c.Fence.Number, uint64(len(c.Departed))} {
 		b = binary.AppendUvarint(b, v)
@@ -186,8 +186,7 @@ func (c *Configuration) encode() ([]byte, error) {
 	for _, id := range c.Departed {
 		b = binary.AppendUvarint(b, uint64(id))
 	}
-	conf, err := c.Marshal()
-	return append(b, conf...), err
+	return append(b, c.Marshal()...)
 }
 
 func parseConfiguration(b []byte) (Configuration, error) {
@@ -224,12 +223,8 @@ func parseConfiguration(b []byte) (Configuration, error) {
 // From level.Counters on, a shard scans its data once, to count the keys and bytes of each namespace (R55). If the
 // shard has that level and has never had a write, Bootstrap marks the scan as done.
 func Bootstrap(b engine.Batch, space engine.Space, s State, c Configuration) error {
-	conf, err := c.encode()
-	if err != nil {
-		return fmt.Errorf("encode configuration: %w", err)
-	}
 	b.Put(space, keys.State, s.encode())
-	b.Put(space, keys.Configuration, conf)
+	b.Put(space, keys.Configuration, c.encode())
 	if s.Sequence == 0 && s.Level >= level.Counters {
 		putCursor(b, space, keys.CountedAll)
 	}

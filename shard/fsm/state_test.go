@@ -5,7 +5,6 @@ import (
 	"reflect"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
 	"pgregory.net/rapid"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -13,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 func TestStatesRoundTrip(t *testing.T) {
@@ -36,13 +36,10 @@ func TestStatesRoundTrip(t *testing.T) {
 }
 
 func TestConfigurationsRoundTrip(t *testing.T) {
-	want := Configuration{Index: 300, Fence: command.Fence{Term: 1 << 40, Number: 7}, Departed: []ident.PeerID{9, 1 << 50}, ConfState: raftpb.ConfState{
+	want := Configuration{Index: 300, Fence: command.Fence{Term: 1 << 40, Number: 7}, Departed: []ident.PeerID{9, 1 << 50}, ConfState: raftmsg.ConfState{
 		Voters: []uint64{1, 2, 1 << 60}, Learners: []uint64{4}, VotersOutgoing: []uint64{1, 5}, AutoLeave: true,
 	}}
-	b, err := want.encode()
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := want.encode()
 	got, err := parseConfiguration(b)
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("%+v came back as %+v, %v", want, got, err)
@@ -78,7 +75,7 @@ func TestBootstrappedSpaceLoads(t *testing.T) {
 		t.Error("an empty space loads")
 	}
 	state := State{Generation: 3, Applied: raftlog.Position{Index: 10, Term: 3 << 32}, Sequence: 5, Level: level.First}
-	conf := Configuration{Index: 10, ConfState: raftpb.ConfState{Voters: []uint64{1, 2, 3}}}
+	conf := Configuration{Index: 10, ConfState: raftmsg.ConfState{Voters: []uint64{1, 2, 3}}}
 	b := e.NewBatch()
 	defer b.Release()
 	if err := Bootstrap(b, view.Space(), state, conf); err != nil {

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -17,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // applyOpen applies a command, and leaves the batch open.
@@ -24,7 +23,7 @@ func (s *scene) applyOpen(c command.Command, nowMs uint64) effect.Outcome {
 	index := s.machine.State().Applied.Index + 1
 	proposals := []*fsm.Proposal{{Command: c}}
 	data := fsm.EncodeEntry(command.Header{Proposer: 1, First: index, Time: nowMs, Count: 1}, proposals, 0)
-	run := fsm.Run{Entries: []raftpb.Entry{{Index: index, Term: 1, Data: data}}, Bound: []fsm.Bound{{Index: index, Proposals: proposals}}, Cache: s.cache}
+	run := fsm.Run{Entries: raftmsg.Entries{{Index: index, Term: 1, Data: data}}.Raft(), Bound: []fsm.Bound{{Index: index, Proposals: proposals}}, Cache: s.cache}
 	if err := s.machine.Apply(&run); err != nil {
 		s.t.Fatal(err)
 	}

@@ -6,8 +6,6 @@
 package fsmtest
 
 import (
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
@@ -19,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -161,7 +160,7 @@ func (s *Shard) Apply(c command.Command, nowMs uint64) effect.Outcome {
 	index := s.machine.State().Applied.Index + 1
 	proposals := []*fsm.Proposal{{Command: c}}
 	data := fsm.EncodeEntry(command.Header{Proposer: 1, First: index, Time: nowMs, Count: 1}, proposals, c.Size())
-	run := fsm.Run{Entries: []raftpb.Entry{{Index: index, Term: 1, Data: data}}, Bound: []fsm.Bound{{Index: index, Proposals: proposals}}}
+	run := fsm.Run{Entries: raftmsg.Entries{{Index: index, Term: 1, Data: data}}.Raft(), Bound: []fsm.Bound{{Index: index, Proposals: proposals}}}
 	invariant.NoError(s.machine.Apply(&run), "apply the entry")
 
 	batch := s.engine.NewBatch()

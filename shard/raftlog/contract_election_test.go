@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // acknowledgedByTwo returns a group of three in which 1 leads and entry 3 is
@@ -17,7 +18,7 @@ func acknowledgedByTwo(t *testing.T) *group {
 	t.Helper()
 	g := start(t, 1, 2, 3)
 	g.elect(1)
-	g.drop = func(m raftpb.Message) bool {
+	g.drop = func(m raftmsg.Message) bool {
 		return m.To == 3 || m.From == 3 || (m.To == 2 && emptyAppend(m))
 	}
 	g.members[1].propose("acknowledged")
@@ -81,7 +82,7 @@ func TestContractPeerNeverCatchesUpAfterLogLoss(t *testing.T) {
 	g.members[1].propose("a", "b", "c")
 
 	g.join(2, at, 1, 2, 3)
-	g.drop = func(m raftpb.Message) bool { return m.Type == raftpb.MsgHeartbeat && m.To == 2 }
+	g.drop = func(m raftmsg.Message) bool { return m.Type == raftpb.MsgHeartbeat && m.To == 2 }
 	g.delivered = 0
 	g.members[1].propose("d", "e")
 	progress := g.members[1].node.Status().Progress[2]
@@ -98,12 +99,12 @@ func TestContractPeerNeverCatchesUpAfterLogLoss(t *testing.T) {
 func TestContractVotesOfNonMembersDoNotCount(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	stranger := g.join(99, raftlog.Position{Index: 1, Term: 1}, 1, 2, 3)
-	stranger.step(raftpb.Message{Type: raftpb.MsgVote, From: 1, To: 99, Term: 5, Index: 9, LogTerm: 4})
+	stranger.step(raftmsg.Message{Type: raftpb.MsgVote, From: 1, To: 99, Term: 5, Index: 9, LogTerm: 4})
 	stranger.ready()
 	if len(g.net) != 1 || g.net[0].Type != raftpb.MsgVoteResp || g.net[0].Reject {
 		t.Fatalf("it answered %v", g.net)
 	}
-	if err := g.members[1].node.Step(g.net[0]); !errors.Is(err, raft.ErrStepPeerNotFound) {
+	if err := g.members[1].node.Step(g.net[0].Raft()); !errors.Is(err, raft.ErrStepPeerNotFound) {
 		t.Fatalf("the candidate takes the vote: %v", err)
 	}
 }
@@ -113,7 +114,7 @@ func TestContractANewReplicaIDDoesNotCampaign(t *testing.T) {
 	g := empty(t)
 	fresh := g.join(22, raftlog.Position{Index: 7, Term: 3}, 1, 2, 3)
 	g.tick(100, 22)
-	if term := fresh.node.BasicStatus().Term; term != 3 || fresh.node.BasicStatus().RaftState != raft.StateFollower {
+	if term := fresh.node.BasicStatus().GetTerm(); term != 3 || fresh.node.BasicStatus().RaftState != raft.StateFollower {
 		t.Fatalf("it is a %v in term %d", fresh.node.BasicStatus().RaftState, term)
 	}
 }
@@ -135,9 +136,9 @@ func TestContractTermsMayStartAtAFloor(t *testing.T) {
 		}
 	}
 
-	g.members[12].step(raftpb.Message{
+	g.members[12].step(raftmsg.Message{
 		Type: raftpb.MsgApp, From: 13, To: 12, Term: 8, Index: 100, LogTerm: 7, Commit: 101,
-		Entries: []raftpb.Entry{{Index: 101, Term: 8}},
+		Entries: raftmsg.Entries{{Index: 101, Term: 8}}.Raft(),
 	})
 	g.settle()
 	if last, _ := g.members[12].store.Term(101); last != floor+1 {
@@ -150,7 +151,7 @@ func TestContractTermsMayStartAtAFloor(t *testing.T) {
 func TestContractRestartLosesTheLeasePromise(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
-	g.drop = func(m raftpb.Message) bool { return m.From == 1 && m.To == 3 }
+	g.drop = func(m raftmsg.Message) bool { return m.From == 1 && m.To == 3 }
 	g.tick(25, 1, 2, 3)
 	if !leader.leads() {
 		t.Fatal("the promise of 2 did not keep 3 from winning")
@@ -161,7 +162,7 @@ func TestContractRestartLosesTheLeasePromise(t *testing.T) {
 		t.Fatalf("2 did not confirm: %v", leader.reads)
 	}
 	g.resume(2, g.members[2].at, g.members[2].conf, g.members[2].kept())
-	g.drop = func(m raftpb.Message) bool { return m.From == 1 || m.To == 1 }
+	g.drop = func(m raftmsg.Message) bool { return m.From == 1 || m.To == 1 }
 	g.successor(9, 2, 3) // one tick less than the election timeout
 }
 
@@ -170,8 +171,8 @@ func TestContractRestartLosesTheLeasePromise(t *testing.T) {
 func TestContractALateAcknowledgementCommits(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
-	var late []raftpb.Message
-	g.drop = func(m raftpb.Message) bool {
+	var late []raftmsg.Message
+	g.drop = func(m raftmsg.Message) bool {
 		if m.From == 2 && m.Type == raftpb.MsgAppResp {
 			late = append(late, m)
 			return true
@@ -200,7 +201,7 @@ func TestContractAnUnappliedChangeForbidsCampaigning(t *testing.T) {
 	transferee.lazy = true
 	leader.reconfigure(4)
 	g.tick(2, 1)
-	if transferee.node.BasicStatus().Commit <= transferee.at.Index {
+	if transferee.node.BasicStatus().GetCommit() <= transferee.at.Index {
 		t.Fatal("the scene is not set: the transferee knows of no commit")
 	}
 
@@ -224,9 +225,9 @@ func TestContractAnUnappliedChangeForbidsCampaigning(t *testing.T) {
 func TestContractAHigherTermBreaksTheLeasePromise(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	g.elect(1)
-	term := g.members[1].node.BasicStatus().Term
-	asks := raftpb.Message{Type: raftpb.MsgVote, From: 3, To: 2, Term: term + 1, Index: 9, LogTerm: term}
-	answers := func() []raftpb.Message {
+	term := g.members[1].node.BasicStatus().GetTerm()
+	asks := raftmsg.Message{Type: raftpb.MsgVote, From: 3, To: 2, Term: term + 1, Index: 9, LogTerm: term}
+	answers := func() []raftmsg.Message {
 		g.net = nil
 		g.members[2].step(asks)
 		g.members[2].ready()
@@ -235,7 +236,7 @@ func TestContractAHigherTermBreaksTheLeasePromise(t *testing.T) {
 	if said := answers(); len(said) != 0 {
 		t.Fatalf("it says %v", said)
 	}
-	g.members[2].step(raftpb.Message{Type: raftpb.MsgPreVoteResp, From: 3, To: 2, Term: term + 1, Reject: true})
+	g.members[2].step(raftmsg.Message{Type: raftpb.MsgPreVoteResp, From: 3, To: 2, Term: term + 1, Reject: true})
 	if said := answers(); len(said) != 1 || said[0].Type != raftpb.MsgVoteResp || said[0].Reject {
 		t.Errorf("it says %v", said)
 	}

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A dead incarnation is replaced by one joint change, which the others commit
@@ -54,7 +55,7 @@ func TestContractAReplacementEndsWhenFollowersApplyIt(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
 	g.kill(2)
-	g.drop = func(m raftpb.Message) bool { return m.To == 3 && emptyAppend(m) && m.Commit >= 4 }
+	g.drop = func(m raftmsg.Message) bool { return m.To == 3 && emptyAppend(m) && m.Commit >= 4 }
 	leader.reconfigure(22, -2)
 	if leader.joint() || !g.members[3].joint() {
 		t.Fatalf("the configurations are %v and %v", leader.conf, g.members[3].conf)
@@ -74,13 +75,13 @@ func TestContractAReplacementEndsWhenFollowersApplyIt(t *testing.T) {
 func TestContractAChangeIsDroppedSilently(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
-	g.drop = func(raftpb.Message) bool { return true }
+	g.drop = func(raftmsg.Message) bool { return true }
 	leader.reconfigure(4)
 	leader.reconfigure(5)
 
 	entries, err := leader.store.Entries(3, 5, 1<<20)
 	g.do(err)
-	if entries[0].Type != raftpb.EntryConfChangeV2 || entries[1].Type != raftpb.EntryNormal || len(entries[1].Data) != 0 {
+	if entries[0].GetType() != raftpb.EntryConfChangeV2 || entries[1].GetType() != raftpb.EntryNormal || len(entries[1].Data) != 0 {
 		t.Fatalf("the entries are %v", entries)
 	}
 }
@@ -162,7 +163,7 @@ func partAfterMove(t *testing.T, keepsCommit bool) (left, right *member) {
 		g.join(id, leader.at, 1, 2, 3)
 	}
 	// 2 and 3 never hear that leaving the joint configuration is committed.
-	g.drop = func(m raftpb.Message) bool {
+	g.drop = func(m raftmsg.Message) bool {
 		return (m.To == 2 || m.To == 3) && emptyAppend(m) && m.Commit >= 4
 	}
 	leader.reconfigure(4, 5, -2, -3)
@@ -178,7 +179,7 @@ func partAfterMove(t *testing.T, keepsCommit bool) (left, right *member) {
 		g.resume(id, before[id].at, confOf(1, 2, 3), kept).ready()
 	}
 	old := func(id uint64) bool { return id == 2 || id == 3 }
-	g.drop = func(m raftpb.Message) bool { return old(m.From) != old(m.To) }
+	g.drop = func(m raftmsg.Message) bool { return old(m.From) != old(m.To) }
 	right = g.members[2]
 	_ = right.node.Campaign()
 	g.settle()

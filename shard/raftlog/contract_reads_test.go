@@ -1,6 +1,8 @@
 package raftlog_test
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"testing/cryptotest"
 
@@ -8,79 +10,81 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
-// A read round is known by its context alone. If a context is used twice, a
-// late answer to the first round confirms the second: a leader that was
-// deposed in between serves a stale read. A fresh context never does.
-func TestContractAReadContextMustBeFresh(t *testing.T) {
-	for context, stale := range map[string]bool{"first round": true, "second round": false} {
-		t.Run(context, func(t *testing.T) {
-			g := start(t, 1, 2, 3)
-			deposed := g.elect(1)
-			var late []raftpb.Message
-			g.drop = func(m raftpb.Message) bool {
-				if m.Type == raftpb.MsgHeartbeatResp && m.From == 3 && len(m.Context) > 0 {
-					late = append(late, m)
-					return true
-				}
-				return false
-			}
-			g.members[2].read("first round") // forwarded to 1, which 2 confirms
-			if len(g.members[2].reads) != 1 || len(late) == 0 {
-				t.Fatalf("the scene is not set: %v, %v", g.members[2].reads, late)
-			}
+// A late response to one read round confirms no later round, even one with the same context. Otherwise a leader that
+// was deposed in between would serve a stale read.
+func TestContractALateResponseConfirmsNoLaterRead(t *testing.T) {
+	g := start(t, 1, 2, 3)
+	deposed := g.elect(1)
+	var late []raftmsg.Message
+	g.drop = func(m raftmsg.Message) bool {
+		if m.Type == raftpb.MsgHeartbeatResp && m.From == 3 && len(m.Context) > 0 {
+			late = append(late, m)
+			return true
+		}
+		return false
+	}
+	deposed.read("round")
+	if len(deposed.reads) != 1 || len(late) == 0 {
+		t.Fatalf("the scene is not set: %v, %v", deposed.reads, late)
+	}
 
-			// 1 is cut off without knowing it, and the others go on.
-			g.drop = func(m raftpb.Message) bool { return m.From == 1 || m.To == 1 }
-			next := g.successor(60, 2, 3)
-			next.propose("new")
+	// 1 is cut off without knowing it, and the others go on.
+	g.drop = func(m raftmsg.Message) bool { return m.From == 1 || m.To == 1 }
+	g.successor(60, 2, 3).propose("new")
 
-			deposed.read(context)
-			for _, m := range late {
-				deposed.step(m)
-			}
-			g.settle()
-			if served := len(deposed.reads) > 0; served != stale {
-				t.Fatalf("the deposed leader served %v, the next one has applied up to %d", deposed.reads, next.at.Index)
-			}
-			if stale && deposed.reads[0].Index >= next.at.Index {
-				t.Fatal("the read is not stale")
-			}
-		})
+	deposed.read("round")
+	for _, m := range late {
+		deposed.step(m)
+	}
+	g.settle()
+	if len(deposed.reads) != 1 {
+		t.Fatalf("the deposed leader served %v", deposed.reads)
 	}
 }
 
-// Two replicas that use one context at a time share one round, and only the
-// first of them is answered: contexts must be unique over all replicas.
-func TestContractReadContextsCollide(t *testing.T) {
-	for context, answers := range map[string]int{"the same": 1, "another": 2} {
-		t.Run(context, func(t *testing.T) {
-			g := start(t, 1, 2, 3)
-			g.elect(1)
-			g.members[2].node.ReadIndex([]byte("the same"))
-			g.members[3].node.ReadIndex([]byte(context))
-			g.settle()
-			g.tick(50, 1, 2, 3)
-			if n := len(g.members[2].reads) + len(g.members[3].reads); n != answers {
-				t.Fatalf("%d answers, want %d", n, answers)
-			}
-		})
+// Heartbeats carry the number of the term's read rounds, as 8 bytes in little-endian order.
+func TestContractHeartbeatsCountTheReadsOfATerm(t *testing.T) {
+	g := start(t, 1, 2, 3)
+	var counts []string
+	g.drop = func(m raftmsg.Message) bool {
+		if m.Type == raftpb.MsgHeartbeat && m.To == 3 && len(m.Context) > 0 {
+			counts = append(counts, fmt.Sprintf("%x", m.Context))
+		}
+		return false
+	}
+	leader := g.elect(1)
+	leader.read("first")
+	leader.read("second")
+	for _, turn := range [][2]uint64{{1, 2}, {2, 1}} {
+		g.members[turn[0]].node.TransferLeader(turn[1])
+		g.settle()
+	}
+	leader.read("in a later term")
+	if want := []string{"0100000000000000", "0200000000000000", "0100000000000000"}; !slices.Equal(counts, want) {
+		t.Fatalf("the heartbeats carry %v, want %v", counts, want)
 	}
 }
 
-// A round without a context is never confirmed, one with a single byte is.
-func TestContractAReadNeedsAContext(t *testing.T) {
+// A leader trusts the context of a heartbeat response, so the product must check it first.
+func TestContractAReadCounterIsTrusted(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
-	leader.read("")
-	g.tick(50, 1, 2, 3)
-	if len(leader.reads) != 0 {
-		t.Fatalf("the empty context was answered: %v", leader.reads)
+	respond := func(from uint64, context ...byte) {
+		leader.step(raftmsg.Message{Type: raftpb.MsgHeartbeatResp, From: from, To: 1, Term: leader.node.BasicStatus().GetTerm(), Context: context})
 	}
-	leader.read("x")
-	if n := len(leader.reads); n == 0 || string(leader.reads[n-1].RequestCtx) != "x" {
-		t.Fatalf("the short context was not answered: %v", leader.reads)
+	if panicOf(func() { respond(2, 1) }) == "" {
+		t.Error("a short context does not panic")
+	}
+	g.drop = func(raftmsg.Message) bool { return true }
+	respond(2, 9, 0, 0, 0, 0, 0, 0, 0)
+	leader.read("no follower hears of it")
+	respond(3, 0, 0, 0, 0, 0, 0, 0, 0)
+	g.settle()
+	if len(leader.reads) != 1 {
+		t.Errorf("a count from the future has confirmed %d reads", len(leader.reads))
 	}
 }
 
@@ -101,7 +105,7 @@ func TestContractReadsAreForwarded(t *testing.T) {
 func TestContractAReadIsLostAtStepDown(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	former := g.elect(1)
-	g.drop = func(m raftpb.Message) bool { return m.From == 1 || m.To == 1 }
+	g.drop = func(m raftmsg.Message) bool { return m.From == 1 || m.To == 1 }
 	former.read("lost")
 	g.successor(60, 2, 3)
 	g.drop = nil
@@ -115,7 +119,7 @@ func TestContractAReadIsLostAtStepDown(t *testing.T) {
 // it may lack the commit index of the one before.
 func TestContractAReadWaitsForTheTermsFirstEntry(t *testing.T) {
 	g := start(t, 1, 2, 3)
-	g.drop = func(m raftpb.Message) bool { return m.Type == raftpb.MsgAppResp }
+	g.drop = func(m raftmsg.Message) bool { return m.Type == raftpb.MsgAppResp }
 	leader := g.elect(1)
 	leader.read("early")
 	if len(leader.reads) != 0 {
@@ -164,7 +168,7 @@ func TestContractEtcdLeasesServeStaleReads(t *testing.T) {
 func staleLeaseRead(g *group) bool {
 	former := g.elect(1)
 	g.tick(11, 1, 2, 3)
-	g.drop = func(m raftpb.Message) bool { return m.From == 1 || m.To == 1 }
+	g.drop = func(m raftmsg.Message) bool { return m.From == 1 || m.To == 1 }
 	for range 30 {
 		g.tick(1, 1, 2, 3)
 		for _, id := range []uint64{2, 3} {

@@ -8,10 +8,11 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
-func snapshotAt(at raftlog.Position, conf raftpb.ConfState) raftpb.Snapshot {
-	return raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: at.Index, Term: at.Term, ConfState: conf}}
+func snapshotAt(at raftlog.Position, conf raftmsg.ConfState) raftmsg.Snapshot {
+	return raftmsg.Snapshot{Metadata: raftmsg.SnapshotMetadata{Index: at.Index, Term: at.Term, ConfState: conf}}
 }
 
 // compact forgets all that the member has applied.
@@ -22,9 +23,9 @@ func TestContractALaggingFollowerGetsACurrentSnapshot(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
 	behind := g.members[3]
-	var sent []raftpb.SnapshotMetadata
+	var sent []raftmsg.SnapshotMetadata
 	cut := true
-	g.drop = func(m raftpb.Message) bool {
+	g.drop = func(m raftmsg.Message) bool {
 		if m.Type == raftpb.MsgSnap {
 			sent = append(sent, m.Snapshot.Metadata)
 		}
@@ -52,7 +53,7 @@ func TestContractASnapshotMustListItsReceiver(t *testing.T) {
 			g := empty(t)
 			receiver := g.join(22, raftlog.Position{Index: 1, Term: 1}, 1, 2, 3)
 			snapshot := snapshotAt(raftlog.Position{Index: 50, Term: 2}, confOf(voters...))
-			receiver.step(raftpb.Message{Type: raftpb.MsgSnap, From: 1, To: 22, Term: 2, Snapshot: &snapshot})
+			receiver.step(raftmsg.Message{Type: raftpb.MsgSnap, From: 1, To: 22, Term: 2, Snapshot: &snapshot})
 			receiver.ready()
 			if took, names := receiver.at.Index == 50, name == "with it"; took != names {
 				t.Fatalf("it stands at %v", receiver.at)
@@ -70,7 +71,7 @@ func TestContractAnOldSnapshotIsAnswered(t *testing.T) {
 	receiver.compact() // or it would find the snapshot's place in its log
 	at := receiver.at
 	snapshot := snapshotAt(raftlog.Position{Index: 3, Term: 2}, confOf(1, 2, 3))
-	receiver.step(raftpb.Message{Type: raftpb.MsgSnap, From: 1, To: 2, Term: 2, Snapshot: &snapshot})
+	receiver.step(raftmsg.Message{Type: raftpb.MsgSnap, From: 1, To: 2, Term: 2, Snapshot: &snapshot})
 	receiver.ready()
 	if receiver.at != at {
 		t.Fatalf("it went from %v back to %v", at, receiver.at)
@@ -85,15 +86,15 @@ func TestContractAnOldSnapshotIsAnswered(t *testing.T) {
 func TestContractASnapshotNeedsAReport(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
-	leader.store.offer = func() raftpb.Snapshot { return snapshotAt(leader.at, leader.conf) }
+	leader.store.offer = func() raftmsg.Snapshot { return snapshotAt(leader.at, leader.conf) }
 	g.kill(3)
 	leader.reconfigure(33, -3)
 	leader.propose("a", "b", "c")
 	leader.compact()
 
 	newcomer := g.join(33, raftlog.Position{Index: 1, Term: 1}, 1, 2, 3)
-	var sent []raftpb.Message
-	g.drop = func(m raftpb.Message) bool {
+	var sent []raftmsg.Message
+	g.drop = func(m raftmsg.Message) bool {
 		if m.Type == raftpb.MsgSnap {
 			sent = append(sent, m)
 		}
@@ -123,7 +124,7 @@ func TestContractASnapshotNeedsAReport(t *testing.T) {
 func TestContractAnInactivePeerGetsNoSnapshot(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
-	leader.store.offer = func() raftpb.Snapshot {
+	leader.store.offer = func() raftmsg.Snapshot {
 		t.Error("a snapshot was made")
 		return snapshotAt(leader.at, leader.conf)
 	}

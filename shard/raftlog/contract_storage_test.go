@@ -11,22 +11,23 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // A hard state that commits nothing makes etcd-raft panic over an applied
 // state, and an empty one lets terms run backwards: a log never has either.
 func TestContractHardStates(t *testing.T) {
 	at, conf := raftlog.Position{Index: 10, Term: 5}, confOf(1)
-	lie := func(hard raftpb.HardState) *storage {
+	lie := func(hard raftmsg.HardState) *storage {
 		return &storage{Log: raftlog.New(1, 1, 1, at, conf, 0), hard: &hard}
 	}
-	text := panicOf(func() { empty(t).run(1, at, conf, lie(raftpb.HardState{Term: 5, Vote: 1})) })
+	text := panicOf(func() { empty(t).run(1, at, conf, lie(raftmsg.HardState{Term: 5, Vote: 1})) })
 	if !strings.Contains(text, "state.commit 0 is out of range [10, 10]") {
 		t.Errorf("without a commit it panicked with %q", text)
 	}
 
 	g := empty(t)
-	g.run(1, at, conf, lie(raftpb.HardState{}))
+	g.run(1, at, conf, lie(raftmsg.HardState{}))
 	g.elect(1)
 	if m := g.members[1]; m.history[0] != "11/1:" {
 		t.Errorf("without a hard state it applied %v", m.history)
@@ -59,7 +60,7 @@ func TestContractMisaddressedMessagesAreAccepted(t *testing.T) {
 	leader.propose("a", "b", "c")
 	next := g.join(22, at, 1, 2, 3)
 
-	g.drop = func(m raftpb.Message) bool {
+	g.drop = func(m raftmsg.Message) bool {
 		if m.To == 2 && m.Type == raftpb.MsgHeartbeat {
 			if text := panicOf(func() { next.step(m) }); !strings.Contains(text, "out of range") {
 				t.Errorf("it panicked with %q", text)
@@ -76,7 +77,7 @@ func TestContractProposalsAreNotDeduplicated(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
 	for range 2 {
-		leader.step(raftpb.Message{Type: raftpb.MsgProp, From: 2, To: 1, Entries: []raftpb.Entry{{Data: []byte("p")}}})
+		leader.step(raftmsg.Message{Type: raftpb.MsgProp, From: 2, To: 1, Entries: raftmsg.Entries{{Data: []byte("p")}}.Raft()})
 	}
 	g.settle()
 	if !leader.applied("3/2:p") || !leader.applied("4/2:p") {
@@ -87,15 +88,16 @@ func TestContractProposalsAreNotDeduplicated(t *testing.T) {
 	}
 }
 
-// Proposing writes term and index into the caller's entries: they must not be
-// shared, nor used for a second try.
-func TestContractProposingModifiesTheEntries(t *testing.T) {
+// The leader copies a proposal, data included. So the buffer of a proposal is free once Propose has returned.
+func TestContractProposingCopiesTheData(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
-	m := raftpb.Message{Type: raftpb.MsgProp, From: 1, To: 1, Entries: []raftpb.Entry{{Data: []byte("p")}}}
-	leader.step(m)
-	if e := m.Entries[0]; e.Term != 2 || e.Index != 3 {
-		t.Fatalf("the caller's entry is %v", e)
+	data := []byte("p")
+	g.do(leader.node.Propose(data))
+	clear(data)
+	g.settle()
+	if !leader.applied("3/2:p") {
+		t.Fatalf("the leader has applied %q", leader.history)
 	}
 }
 
@@ -106,12 +108,12 @@ func TestContractReadyContentsAreImmutable(t *testing.T) {
 		g := start(t, 1, 2, 3)
 		var lent []loan
 		for _, m := range g.members {
-			m.lend = func(message raftpb.Message) { lent = append(lent, loan{message, fmt.Sprint(message)}) }
+			m.lend = func(message *raftpb.Message) { lent = append(lent, loan{message, fmt.Sprint(message)}) }
 		}
 		for range rapid.IntRange(5, 40).Draw(r, "steps") {
 			m := g.members[rapid.Uint64Range(1, 3).Draw(r, "member")]
 			deaf := rapid.Uint64Range(0, 3).Draw(r, "deaf")
-			g.drop = func(x raftpb.Message) bool { return x.To == deaf || x.From == deaf }
+			g.drop = func(x raftmsg.Message) bool { return x.To == deaf || x.From == deaf }
 			switch rapid.IntRange(0, 3).Draw(r, "step") {
 			case 0:
 				_ = m.node.Campaign()
@@ -137,12 +139,12 @@ func TestContractTruncationDoesNotModifyInflightEntries(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	follower := g.members[2]
 	var lent []loan
-	follower.lend = func(m raftpb.Message) { lent = append(lent, loan{m, fmt.Sprint(m)}) }
+	follower.lend = func(m *raftpb.Message) { lent = append(lent, loan{m, fmt.Sprint(m)}) }
 	follower.slow = true
-	from := func(leader, term, index, logTerm uint64, data ...string) raftpb.Message {
-		m := raftpb.Message{Type: raftpb.MsgApp, From: leader, To: 2, Term: term, Index: index, LogTerm: logTerm}
+	from := func(leader, term, index, logTerm uint64, data ...string) raftmsg.Message {
+		m := raftmsg.Message{Type: raftpb.MsgApp, From: leader, To: 2, Term: term, Index: index, LogTerm: logTerm}
 		for i, d := range data {
-			m.Entries = append(m.Entries, raftpb.Entry{Term: term, Index: index + 1 + uint64(i), Data: []byte(d)})
+			m.Entries = append(m.Entries, raftmsg.Entry{Term: term, Index: index + 1 + uint64(i), Data: []byte(d)}.Raft())
 		}
 		return m
 	}
@@ -163,6 +165,6 @@ func TestContractTruncationDoesNotModifyInflightEntries(t *testing.T) {
 
 // loan is a message that was handed out and what it said then.
 type loan struct {
-	message raftpb.Message
+	message *raftpb.Message
 	text    string
 }

@@ -14,9 +14,10 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
-// The contract tests say what the product relies on in go.etcd.io/raft v3.6.0,
+// The contract tests say what the product relies on in go.etcd.io/raft v3.7.0,
 // and what it must guard against, over the log that it uses. Each runs a group
 // by hand, with the settings that every replica has, and fails when an upgrade
 // changes what it pins. The rules they stand for are those of docs/internals/recovery.md.
@@ -25,10 +26,10 @@ import (
 type group struct {
 	t       *testing.T
 	members map[uint64]*member
-	net     []raftpb.Message
+	net     []raftmsg.Message
 
 	// drop tells which messages get lost; nil loses none.
-	drop func(raftpb.Message) bool
+	drop func(raftmsg.Message) bool
 	// change adjusts the settings of members that are born after it.
 	change func(*raft.Config)
 
@@ -43,41 +44,41 @@ type member struct {
 	node  *raft.RawNode
 	store *storage
 
-	conf    raftpb.ConfState // of the applied state
-	at      raftlog.Position // of the applied state
-	history []string         // what was applied: index/term:data
+	conf    raftmsg.ConfState // of the applied state
+	at      raftlog.Position  // of the applied state
+	history []string          // what was applied: index/term:data
 	reads   []raft.ReadState
 
 	// lazy members apply nothing; what they should stays in undone.
 	lazy   bool
-	undone []raftpb.Message
+	undone []*raftpb.Message
 
 	// slow members never hear that what they append is written.
 	slow bool
 
 	// lend, if not nil, sees every message before it is processed.
-	lend func(raftpb.Message)
+	lend func(*raftpb.Message)
 }
 
 // storage is the log under test. A test may have it offer a snapshot, or lie
 // about the hard state.
 type storage struct {
 	*raftlog.Log
-	offer func() raftpb.Snapshot
-	hard  *raftpb.HardState
+	offer func() raftmsg.Snapshot
+	hard  *raftmsg.HardState
 }
 
-func (s *storage) Snapshot() (raftpb.Snapshot, error) {
+func (s *storage) Snapshot() (*raftpb.Snapshot, error) {
 	if s.offer == nil {
 		return s.Log.Snapshot()
 	}
-	return s.offer(), nil
+	return new(s.offer()).Raft(), nil
 }
 
-func (s *storage) InitialState() (raftpb.HardState, raftpb.ConfState, error) {
+func (s *storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	hard, conf, err := s.Log.InitialState()
 	if s.hard != nil {
-		hard = *s.hard
+		hard = s.hard.Raft()
 	}
 	return hard, conf, err
 }
@@ -107,7 +108,7 @@ func (g *group) join(id uint64, at raftlog.Position, voters ...uint64) *member {
 }
 
 // resume adds a member that goes on with what was kept of its log.
-func (g *group) resume(id uint64, at raftlog.Position, conf raftpb.ConfState, kept raftlog.Persisted) *member {
+func (g *group) resume(id uint64, at raftlog.Position, conf raftmsg.ConfState, kept raftlog.Persisted) *member {
 	g.t.Helper()
 	l, err := raftlog.Restore(kept, at, conf, 0)
 	if err != nil {
@@ -116,11 +117,11 @@ func (g *group) resume(id uint64, at raftlog.Position, conf raftpb.ConfState, ke
 	return g.start(id, at, conf, l)
 }
 
-func (g *group) start(id uint64, at raftlog.Position, conf raftpb.ConfState, l *raftlog.Log) *member {
+func (g *group) start(id uint64, at raftlog.Position, conf raftmsg.ConfState, l *raftlog.Log) *member {
 	return g.run(id, at, conf, &storage{Log: l})
 }
 
-func (g *group) run(id uint64, at raftlog.Position, conf raftpb.ConfState, s *storage) *member {
+func (g *group) run(id uint64, at raftlog.Position, conf raftmsg.ConfState, s *storage) *member {
 	config := raft.Config{
 		ID: id, ElectionTick: 10, HeartbeatTick: 1, Storage: s,
 		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 64,
@@ -241,16 +242,16 @@ func (m *member) reconfigure(ids ...int64) {
 	m.g.settle()
 }
 
-func changeOf(ids ...int64) raftpb.ConfChangeV2 {
-	var change raftpb.ConfChangeV2
+func changeOf(ids ...int64) *raftpb.ConfChangeV2 {
+	var change raftmsg.ConfChangeV2
 	for _, id := range ids {
-		single := raftpb.ConfChangeSingle{Type: raftpb.ConfChangeAddNode, NodeID: uint64(id)}
+		single := raftmsg.ConfChangeSingle{Type: raftpb.ConfChangeAddNode, NodeID: uint64(id)}
 		if id < 0 {
-			single = raftpb.ConfChangeSingle{Type: raftpb.ConfChangeRemoveNode, NodeID: uint64(-id)}
+			single = raftmsg.ConfChangeSingle{Type: raftpb.ConfChangeRemoveNode, NodeID: uint64(-id)}
 		}
 		change.Changes = append(change.Changes, single)
 	}
-	return change
+	return change.Raft()
 }
 
 func (m *member) leads() bool { return m.node.BasicStatus().RaftState == raft.StateLeader }
@@ -259,7 +260,7 @@ func (m *member) joint() bool { return len(m.conf.VotersOutgoing) > 0 }
 
 // step hands over a message. What etcd-raft refuses gets lost, as in the
 // product.
-func (m *member) step(message raftpb.Message) { _ = m.node.Step(message) }
+func (m *member) step(message raftmsg.Message) { _ = m.node.Step(message.Raft()) }
 
 // ready does all that the member wants done.
 func (m *member) ready() {
@@ -270,7 +271,7 @@ func (m *member) ready() {
 			if m.lend != nil {
 				m.lend(message)
 			}
-			switch message.To {
+			switch message.GetTo() {
 			case raft.LocalAppendThread:
 				m.append(message)
 			case raft.LocalApplyThread:
@@ -283,34 +284,32 @@ func (m *member) ready() {
 }
 
 // send puts a copy on the wire: etcd-raft keeps the slices of what it is given.
-func (m *member) send(message raftpb.Message) {
-	data, err := message.Marshal()
-	m.g.do(err)
-	var c raftpb.Message
-	m.g.do(c.Unmarshal(data))
+func (m *member) send(message *raftpb.Message) {
+	var c raftmsg.Message
+	m.g.do(c.Unmarshal(new(raftmsg.MessageOf(message)).Marshal()))
 	m.g.net = append(m.g.net, c)
 }
 
 // append does what a store's segments do.
-func (m *member) append(message raftpb.Message) {
-	hard := raftpb.HardState{Term: message.Term, Vote: message.Vote, Commit: message.Commit}
+func (m *member) append(message *raftpb.Message) {
+	hard := raftmsg.HardStateOf(message)
 	if message.Snapshot != nil {
-		meta := message.Snapshot.Metadata
+		meta := raftmsg.MessageOf(message).Snapshot.Metadata
 		m.at, m.conf = raftlog.Position{Index: meta.Index, Term: meta.Term}, meta.ConfState
-		m.store.Log = raftlog.New(1, 1, ident.PeerID(m.id), m.at, m.conf, message.Term)
+		m.store.Log = raftlog.New(1, 1, ident.PeerID(m.id), m.at, m.conf, hard.Term)
 	}
 	m.store.Append(hard, message.Entries)
 	m.answer(message.Responses)
 }
 
 // apply does what an applier does.
-func (m *member) apply(message raftpb.Message) {
+func (m *member) apply(message *raftpb.Message) {
 	if m.lazy {
 		m.undone = append(m.undone, message)
 		return
 	}
 	for _, e := range message.Entries {
-		m.at = raftlog.Position{Index: e.Index, Term: e.Term}
+		m.at = raftlog.Position{Index: e.GetIndex(), Term: e.GetTerm()}
 		m.history = append(m.history, m.take(e))
 		m.store.Applied(m.at, &m.conf)
 	}
@@ -328,23 +327,23 @@ func (m *member) wake() {
 }
 
 // take applies an entry and returns what history says of it.
-func (m *member) take(e raftpb.Entry) string {
-	if e.Type == raftpb.EntryNormal {
-		return fmt.Sprintf("%d/%d:%s", e.Index, e.Term, e.Data)
+func (m *member) take(e *raftpb.Entry) string {
+	if e.GetType() == raftpb.EntryNormal {
+		return fmt.Sprintf("%d/%d:%s", e.GetIndex(), e.GetTerm(), e.Data)
 	}
-	var change raftpb.ConfChangeV2
+	var change raftmsg.ConfChangeV2
 	m.g.do(change.Unmarshal(e.Data))
-	m.conf = *m.node.ApplyConfChange(change)
-	return fmt.Sprintf("%d/%d:conf", e.Index, e.Term)
+	m.conf = raftmsg.ConfStateOf(m.node.ApplyConfChange(change.Raft()))
+	return fmt.Sprintf("%d/%d:conf", e.GetIndex(), e.GetTerm())
 }
 
-func (m *member) answer(responses []raftpb.Message) {
+func (m *member) answer(responses []*raftpb.Message) {
 	for _, response := range responses {
 		switch {
-		case response.To != m.id:
+		case response.GetTo() != m.id:
 			m.send(response)
 		case !m.slow:
-			m.step(response)
+			_ = m.node.Step(response)
 		}
 	}
 }
@@ -366,11 +365,11 @@ func (m *member) lastIndex() uint64 {
 
 func (m *member) applied(what string) bool { return slices.Contains(m.history, what) }
 
-func confOf(voters ...uint64) raftpb.ConfState { return raftpb.ConfState{Voters: voters} }
+func confOf(voters ...uint64) raftmsg.ConfState { return raftmsg.ConfState{Voters: voters} }
 
 // emptyAppend tells an append that carries no entry, only news of the commit
 // index.
-func emptyAppend(m raftpb.Message) bool { return m.Type == raftpb.MsgApp && len(m.Entries) == 0 }
+func emptyAppend(m raftmsg.Message) bool { return m.Type == raftpb.MsgApp && len(m.Entries) == 0 }
 
 // panicOf runs f and returns what it panicked with.
 func panicOf(f func()) (text string) {

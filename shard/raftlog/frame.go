@@ -4,6 +4,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Kind is the type of a Frame.
@@ -36,15 +37,15 @@ type Frame struct {
 	// Base is the position just before the log's first entry. It is set only if this Frame replaces the whole log,
 	// which the kinds Image and Reset do.
 	Base      Position
-	HardState raftpb.HardState // empty if the hard state is unchanged
-	Entries   []raftpb.Entry   // contiguous; never modified again
+	HardState raftmsg.HardState // empty if the hard state is unchanged
+	Entries   []*raftpb.Entry   // contiguous; never modified again
 }
 
 // Bytes estimates the persisted size of the frame.
 func (f *Frame) Bytes() int {
 	n := 64
 	for i := range f.Entries {
-		n += size(&f.Entries[i])
+		n += size(f.Entries[i])
 	}
 	return n
 }
@@ -56,14 +57,14 @@ type Persisted struct {
 	Peer       ident.PeerID
 
 	Base      Position
-	HardState raftpb.HardState
-	Entries   []raftpb.Entry // contiguous, the first at Base.Index+1
+	HardState raftmsg.HardState
+	Entries   []*raftpb.Entry // contiguous, the first at Base.Index+1
 }
 
 // Last returns the position of the last entry, or k.Base if there are no entries.
 func (k *Persisted) Last() Position {
 	if n := len(k.Entries); n > 0 {
-		return Position{k.Entries[n-1].Index, k.Entries[n-1].Term}
+		return Position{k.Entries[n-1].GetIndex(), k.Entries[n-1].GetTerm()}
 	}
 	return k.Base
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Log is a replica's log. Invariant: base.Index <= applied.Index, because unapplied entries
@@ -25,19 +26,19 @@ type Log struct {
 	generation uint32
 	peer       ident.PeerID
 
-	base    Position       // the entry before entries[0]
-	entries []raftpb.Entry // entries[i].Index == base.Index+1+i
-	bytes   int            // the size of the entries
-	dead    int            // the size of dropped entries that the backing array still holds
-	hard    raftpb.HardState
+	base    Position        // the entry before entries[0]
+	entries []*raftpb.Entry // entries[i].Index == base.Index+1+i
+	bytes   int             // the size of the entries
+	dead    int             // the size of dropped entries that the backing array still holds
+	hard    raftmsg.HardState
 
 	applied Position
-	conf    raftpb.ConfState // the configuration at the applied position
+	conf    raftmsg.ConfState // the configuration at the applied position
 }
 
 // New returns an empty log that starts at the applied position, with the given membership. The initial Raft term is
 // the higher of applied.Term and the argument "floor".
-func New(shard ident.ShardID, generation uint32, peer ident.PeerID, applied Position, conf raftpb.ConfState, floor uint64) *Log {
+func New(shard ident.ShardID, generation uint32, peer ident.PeerID, applied Position, conf raftmsg.ConfState, floor uint64) *Log {
 	return &Log{
 		shard: shard, generation: generation, peer: peer,
 		base:    applied,
@@ -46,13 +47,13 @@ func New(shard ident.ShardID, generation uint32, peer ident.PeerID, applied Posi
 		// Initialize the hard state from the applied position. If it were left empty, its term would be lower than
 		// that of applied entries. Its commit index would also be below the start of the log, which makes etcd-raft
 		// panic (P-4).
-		hard: raftpb.HardState{Term: max(applied.Term, floor), Commit: applied.Index},
+		hard: raftmsg.HardState{Term: max(applied.Term, floor), Commit: applied.Index},
 	}
 }
 
 // Restore rebuilds the log of a replica that restarts with the same replica ID (R30). It fails if the persisted log
 // and the applied state are inconsistent.
-func Restore(persisted Persisted, applied Position, conf raftpb.ConfState, floor uint64) (*Log, error) {
+func Restore(persisted Persisted, applied Position, conf raftmsg.ConfState, floor uint64) (*Log, error) {
 	l := New(persisted.Shard, persisted.Generation, persisted.Peer, applied, conf, floor)
 	if applied.Index+1 <= persisted.Base.Index {
 		return nil, fmt.Errorf("the log starts after %d, the state ends at %d", persisted.Base.Index, applied.Index)
@@ -68,13 +69,13 @@ func Restore(persisted Persisted, applied Position, conf raftpb.ConfState, floor
 		l.base, l.entries = applied, nil
 	}
 	for i := range l.entries {
-		l.bytes += size(&l.entries[i])
+		l.bytes += size(l.entries[i])
 	}
 	vote := persisted.HardState.Vote
 	if l.hard.Term > persisted.HardState.Term {
 		vote = 0
 	}
-	l.hard = raftpb.HardState{
+	l.hard = raftmsg.HardState{
 		Term:   max(l.hard.Term, persisted.HardState.Term),
 		Vote:   vote,
 		Commit: max(persisted.HardState.Commit, applied.Index),
@@ -86,13 +87,13 @@ func Restore(persisted Persisted, applied Position, conf raftpb.ConfState, floor
 }
 
 // InitialState returns the hard state and the membership with which Raft starts. It implements raft.Storage.
-func (l *Log) InitialState() (raftpb.HardState, raftpb.ConfState, error) {
-	return l.hard, cloneConf(l.conf), nil
+func (l *Log) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
+	return l.hard.Raft(), l.conf.Raft(), nil
 }
 
 // Entries implements raft.Storage. It returns as many entries from [lo, hi) as fit in maxSize bytes, but at least
 // one.
-func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
+func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if lo <= l.base.Index {
 		return nil, raft.ErrCompacted
 	}
@@ -100,7 +101,7 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	from, to := lo-l.base.Index-1, hi-l.base.Index-1
 	total := uint64(0)
 	for i := from; i < to; i++ {
-		total += uint64(l.entries[i].Size())
+		total += uint64(raftmsg.EntrySize(l.entries[i]))
 		if total > maxSize && i > from {
 			to = i
 		}
@@ -129,21 +130,20 @@ func (l *Log) FirstIndex() (uint64, error) { return l.base.Index + 1, nil }
 //
 // The metadata always describes the latest applied state. An older membership might not list a new follower, and that
 // follower would then ignore the snapshot (P-10).
-func (l *Log) Snapshot() (raftpb.Snapshot, error) {
+func (l *Log) Snapshot() (*raftpb.Snapshot, error) {
 	if l.applied.Index == 0 {
-		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
+		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	return raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{
-		Index: l.applied.Index, Term: l.applied.Term, ConfState: cloneConf(l.conf),
-	}}, nil
+	s := raftmsg.Snapshot{Metadata: raftmsg.SnapshotMetadata{Index: l.applied.Index, Term: l.applied.Term, ConfState: l.conf}}
+	return s.Raft(), nil
 }
 
 // Install empties the log, so that it continues after a snapshot at position p with the given membership. It also
 // replaces the hard state, unless the given one is empty. It returns the record of this change that the store must
 // persist.
-func (l *Log) Install(p Position, conf raftpb.ConfState, hard raftpb.HardState) Frame {
+func (l *Log) Install(p Position, conf raftmsg.ConfState, hard raftmsg.HardState) Frame {
 	invariant.True(p.Index > l.applied.Index, "raftlog: %v installs %d over the applied %d", l.peer, p.Index, l.applied.Index)
-	if !raft.IsEmptyHardState(hard) {
+	if !hard.IsEmpty() {
 		l.hard = hard
 	}
 	invariant.True(l.hard.Term >= p.Term && l.hard.Commit >= p.Index,
@@ -161,8 +161,8 @@ func (l *Log) Install(p Position, conf raftpb.ConfState, hard raftpb.HardState) 
 
 // Append adds the hard state and entries of one raft.Ready to the log. It returns the record of this change that the
 // store must persist. The caller must not modify the entries afterwards.
-func (l *Log) Append(hard raftpb.HardState, entries []raftpb.Entry) Frame {
-	if !raft.IsEmptyHardState(hard) {
+func (l *Log) Append(hard raftmsg.HardState, entries []*raftpb.Entry) Frame {
+	if !hard.IsEmpty() {
 		l.hard = hard
 	}
 	if len(entries) > 0 {
@@ -175,13 +175,13 @@ func (l *Log) Append(hard raftpb.HardState, entries []raftpb.Entry) Frame {
 }
 
 // splice appends entries, overwriting a conflicting tail.
-func (l *Log) splice(entries []raftpb.Entry) {
-	first := entries[0].Index
+func (l *Log) splice(entries []*raftpb.Entry) {
+	first := entries[0].GetIndex()
 	invariant.True(first > l.base.Index && first <= l.Last().Index+1,
 		"raftlog: %v appends %d to a log (%d, %d]", l.peer, first, l.base.Index, l.Last().Index)
 	keep := first - l.base.Index - 1
 	for i := keep; i < uint64(len(l.entries)); i++ {
-		l.bytes -= size(&l.entries[i])
+		l.bytes -= size(l.entries[i])
 	}
 	if keep < uint64(len(l.entries)) {
 		// Other goroutines may still read the overwritten entries. Cap the slice, so that append allocates a new
@@ -190,13 +190,13 @@ func (l *Log) splice(entries []raftpb.Entry) {
 	}
 	l.entries = append(l.entries, entries...)
 	for i := range entries {
-		l.bytes += size(&entries[i])
+		l.bytes += size(entries[i])
 	}
 }
 
 // Applied records the state machine's applied position and configuration. A nil configuration means no change. The
 // applied index must not fall.
-func (l *Log) Applied(p Position, conf *raftpb.ConfState) {
+func (l *Log) Applied(p Position, conf *raftmsg.ConfState) {
 	invariant.True(p.Index >= l.applied.Index, "raftlog: %v applied %d after %d", l.peer, p.Index, l.applied.Index)
 	l.applied = p
 	if conf != nil {
@@ -213,7 +213,7 @@ func (l *Log) Compact(index uint64) {
 	base := Position{index, l.termOf(index)}
 	n := index - l.base.Index
 	for i := range l.entries[:n] {
-		s := size(&l.entries[i])
+		s := size(l.entries[i])
 		l.bytes -= s
 		l.dead += s
 	}
@@ -221,7 +221,7 @@ func (l *Log) Compact(index uint64) {
 	// The array still refers to the dropped entries, so the garbage collector cannot free them. Once they make up
 	// more than a fifth of the log's memory, copy the live entries to a new array.
 	if l.dead > max(l.bytes/4, 64<<10) {
-		l.entries = append([]raftpb.Entry(nil), l.entries...)
+		l.entries = append([]*raftpb.Entry(nil), l.entries...)
 		l.dead = 0
 	}
 }
@@ -231,11 +231,11 @@ func (l *Log) Compact(index uint64) {
 func (l *Log) CompactTo(keep int, floor uint64) {
 	index, left := l.base.Index, l.bytes
 	for i := range l.entries {
-		if left <= keep || l.entries[i].Index > floor {
+		if left <= keep || l.entries[i].GetIndex() > floor {
 			break
 		}
-		index = l.entries[i].Index
-		left -= size(&l.entries[i])
+		index = l.entries[i].GetIndex()
+		left -= size(l.entries[i])
 	}
 	l.Compact(index)
 }
@@ -253,7 +253,7 @@ func (l *Log) CutOwn(index uint64) bool {
 	invariant.True(index >= l.applied.Index, "raftlog: %v is cut at %d, and has applied %d", l.peer, index, l.applied.Index)
 	keep := index - l.base.Index
 	for i := keep; i < uint64(len(l.entries)); i++ {
-		l.bytes -= size(&l.entries[i])
+		l.bytes -= size(l.entries[i])
 	}
 	l.entries = l.entries[:keep:keep]
 	l.hard.Commit = min(l.hard.Commit, index)
@@ -269,7 +269,7 @@ func (l *Log) Image() Frame {
 }
 
 // Tail returns the hard state and the entries after the given applied position, which must not be below l.Base.
-func (l *Log) Tail(applied Position) (raftpb.HardState, []raftpb.Entry) {
+func (l *Log) Tail(applied Position) (raftmsg.HardState, []*raftpb.Entry) {
 	invariant.True(applied.Index >= l.base.Index && applied.Index <= l.Last().Index,
 		"raftlog: %v has (%d, %d], and its state stands at %d", l.peer, l.base.Index, l.Last().Index, applied.Index)
 	hard := l.hard
@@ -284,12 +284,12 @@ func (l *Log) Bytes() int { return l.bytes }
 func (l *Log) Base() Position { return l.base }
 
 // HardState returns the hard state that was appended last.
-func (l *Log) HardState() raftpb.HardState { return l.hard }
+func (l *Log) HardState() raftmsg.HardState { return l.hard }
 
 // Last returns the position of the last entry, or l.Base() if the log has no entries.
 func (l *Log) Last() Position {
 	if n := len(l.entries); n > 0 {
-		return Position{l.entries[n-1].Index, l.entries[n-1].Term}
+		return Position{l.entries[n-1].GetIndex(), l.entries[n-1].GetTerm()}
 	}
 	return l.base
 }
@@ -298,13 +298,13 @@ func (l *Log) termOf(i uint64) uint64 {
 	if i == l.base.Index {
 		return l.base.Term
 	}
-	return l.entries[i-l.base.Index-1].Term
+	return l.entries[i-l.base.Index-1].GetTerm()
 }
 
 // size is what an entry takes in memory: its data and its header.
-func size(e *raftpb.Entry) int { return len(e.Data) + 48 }
+func size(e *raftpb.Entry) int { return len(e.Data) + raftmsg.EntryOverhead }
 
-func cloneConf(c raftpb.ConfState) raftpb.ConfState {
+func cloneConf(c raftmsg.ConfState) raftmsg.ConfState {
 	c.Voters = append([]uint64(nil), c.Voters...)
 	c.Learners = append([]uint64(nil), c.Learners...)
 	c.VotersOutgoing = append([]uint64(nil), c.VotersOutgoing...)

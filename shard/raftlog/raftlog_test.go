@@ -10,13 +10,15 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"pgregory.net/rapid"
+
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Under random appends, conflicts and compactions a log equals a plain list of entries.
 // Replaying its frames gives the same log, and returned entries never change.
 func TestLogMatchesItsReplayedFrames(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		l := New(7, 1, 9, Position{1, 1}, raftpb.ConfState{Voters: []uint64{9}}, 1)
+		l := New(7, 1, 9, Position{1, 1}, raftmsg.ConfState{Voters: []uint64{9}}, 1)
 		m := &model{kept: Persisted{Shard: 7, Generation: 1, Peer: 9}, commit: 1}
 		m.add(l.Image())
 		var lent []loan
@@ -50,14 +52,14 @@ type model struct {
 }
 
 type loan struct {
-	entries []raftpb.Entry
+	entries []*raftpb.Entry
 	text    string
 }
 
-func text(entries []raftpb.Entry) string {
+func text(entries []*raftpb.Entry) string {
 	var b strings.Builder
 	for _, e := range entries {
-		fmt.Fprintf(&b, "%d/%d %s;", e.Term, e.Index, e.Data)
+		fmt.Fprintf(&b, "%d/%d %s;", e.GetTerm(), e.GetIndex(), e.Data)
 	}
 	return b.String()
 }
@@ -67,11 +69,11 @@ func (m *model) add(f Frame) {
 		m.kept.Base, m.kept.HardState, m.kept.Entries = f.Base, f.HardState, slices.Clone(f.Entries)
 		return
 	}
-	if !raft.IsEmptyHardState(f.HardState) {
+	if !f.HardState.IsEmpty() {
 		m.kept.HardState = f.HardState
 	}
 	if len(f.Entries) > 0 {
-		m.kept.Entries = append(slices.Clone(m.kept.Entries[:f.Entries[0].Index-m.kept.Base.Index-1]), f.Entries...)
+		m.kept.Entries = append(slices.Clone(m.kept.Entries[:f.Entries[0].GetIndex()-m.kept.Base.Index-1]), f.Entries...)
 	}
 }
 
@@ -79,16 +81,16 @@ func (m *model) add(f Frame) {
 func (m *model) append(t *rapid.T, l *Log) {
 	m.term++
 	first := rapid.Uint64Range(max(m.commit, m.kept.Base.Index)+1, m.kept.Last().Index+1).Draw(t, "first")
-	entries := make([]raftpb.Entry, rapid.IntRange(1, 4).Draw(t, "entries"))
+	entries := make([]*raftpb.Entry, rapid.IntRange(1, 4).Draw(t, "entries"))
 	for i := range entries {
-		entries[i] = raftpb.Entry{Index: first + uint64(i), Term: m.term + 1, Data: fmt.Append(nil, m.term, i)}
+		entries[i] = raftmsg.Entry{Index: first + uint64(i), Term: m.term + 1, Data: fmt.Append(nil, m.term, i)}.Raft()
 	}
-	m.add(l.Append(raftpb.HardState{Term: m.term + 1, Commit: m.commit}, entries))
+	m.add(l.Append(raftmsg.HardState{Term: m.term + 1, Commit: m.commit}, entries))
 }
 
 func (m *model) commitAndApply(t *rapid.T, l *Log) {
 	m.commit = rapid.Uint64Range(m.commit, m.kept.Last().Index).Draw(t, "commit")
-	m.add(l.Append(raftpb.HardState{Term: m.term + 1, Commit: m.commit}, nil))
+	m.add(l.Append(raftmsg.HardState{Term: m.term + 1, Commit: m.commit}, nil))
 	at := rapid.Uint64Range(max(m.applied, m.kept.Base.Index), m.commit).Draw(t, "applied")
 	m.applied = at
 	term, err := l.Term(at)
@@ -117,7 +119,7 @@ func (m *model) compare(t *rapid.T, l *Log) loan {
 	}
 	bytes := 0
 	for i := range m.kept.Entries {
-		bytes += size(&m.kept.Entries[i])
+		bytes += size(m.kept.Entries[i])
 	}
 	if l.Bytes() != bytes {
 		t.Fatalf("%d bytes, want %d", l.Bytes(), bytes)
@@ -133,9 +135,9 @@ func (m *model) compare(t *rapid.T, l *Log) loan {
 }
 
 func TestReadRespectsItsSizeLimit(t *testing.T) {
-	l := New(7, 1, 9, Position{1, 1}, raftpb.ConfState{}, 1)
-	l.Append(raftpb.HardState{}, []raftpb.Entry{{Index: 2, Term: 1}, {Index: 3, Term: 1}, {Index: 4, Term: 1}})
-	one := uint64((&raftpb.Entry{Index: 2, Term: 1}).Size())
+	l := New(7, 1, 9, Position{1, 1}, raftmsg.ConfState{}, 1)
+	l.Append(raftmsg.HardState{}, raftmsg.Entries{{Index: 2, Term: 1}, {Index: 3, Term: 1}, {Index: 4, Term: 1}}.Raft())
+	one := uint64(raftmsg.EntrySize((raftmsg.Entry{Index: 2, Term: 1}.Raft())))
 	for _, c := range []struct {
 		limit uint64
 		want  int
@@ -152,9 +154,9 @@ func TestReadRespectsItsSizeLimit(t *testing.T) {
 
 // Restore rejects a log that is inconsistent with the state (R30).
 func TestRestoreRejectsAnInconsistentLog(t *testing.T) {
-	entries := []raftpb.Entry{{Index: 6, Term: 2}, {Index: 7, Term: 3}}
+	entries := raftmsg.Entries{{Index: 6, Term: 2}, {Index: 7, Term: 3}}.Raft()
 	kept := func(commit uint64) Persisted {
-		return Persisted{Peer: 9, Base: Position{5, 2}, HardState: raftpb.HardState{Term: 3, Vote: 4, Commit: commit}, Entries: entries}
+		return Persisted{Peer: 9, Base: Position{5, 2}, HardState: raftmsg.HardState{Term: 3, Vote: 4, Commit: commit}, Entries: entries}
 	}
 	for _, c := range []struct {
 		what    string
@@ -175,7 +177,7 @@ func TestRestoreRejectsAnInconsistentLog(t *testing.T) {
 		{"the state is ahead of the log", kept(7), Position{9, 3}, 1, "", 3, 4, 9},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			l, err := Restore(c.kept, c.applied, raftpb.ConfState{}, c.floor)
+			l, err := Restore(c.kept, c.applied, raftmsg.ConfState{}, c.floor)
 			if c.want != "" {
 				if err == nil || !strings.Contains(err.Error(), c.want) {
 					t.Fatalf("got %v, want an error that says %q", err, c.want)
@@ -194,7 +196,7 @@ func TestRestoreRejectsAnInconsistentLog(t *testing.T) {
 }
 
 func TestAnEmptyLogCompactsToNothing(t *testing.T) {
-	l := New(7, 1, 9, Position{1, 1}, raftpb.ConfState{}, 1)
+	l := New(7, 1, 9, Position{1, 1}, raftmsg.ConfState{}, 1)
 	l.CompactTo(0, 100)
 	l.Compact(100)
 	if l.Base() != (Position{1, 1}) || l.Bytes() != 0 {

@@ -6,7 +6,7 @@ import "go.etcd.io/raft/v3/raftpb"
 type Slice struct {
 	// After is the position of the log entry that precedes Entries[0].
 	After   Position
-	Entries []raftpb.Entry
+	Entries []*raftpb.Entry
 }
 
 // All returns the entries that the log holds. Later changes of the log do not affect the result.
@@ -15,7 +15,7 @@ func (l *Log) All() Slice { return Slice{After: l.base, Entries: l.entries} }
 // Last returns the position of the last entry, or s.After if there are no entries.
 func (s Slice) Last() Position {
 	if n := len(s.Entries); n > 0 {
-		return Position{s.Entries[n-1].Index, s.Entries[n-1].Term}
+		return Position{s.Entries[n-1].GetIndex(), s.Entries[n-1].GetTerm()}
 	}
 	return s.After
 }
@@ -35,9 +35,9 @@ func (s Slice) From(index uint64) Slice {
 // Limit returns the longest prefix of s that fits in the given number of bytes, but at least one entry.
 func (s Slice) Limit(bytes int) Slice {
 	for i := range s.Entries {
-		bytes -= size(&s.Entries[i])
+		bytes -= size(s.Entries[i])
 		if bytes < 0 && i > 0 {
-			return s.UpTo(s.Entries[i-1].Index)
+			return s.UpTo(s.Entries[i-1].GetIndex())
 		}
 	}
 	return s
@@ -47,7 +47,7 @@ func (s Slice) Limit(bytes int) Slice {
 func (s Slice) Bytes() int {
 	total := 0
 	for i := range s.Entries {
-		total += size(&s.Entries[i])
+		total += size(s.Entries[i])
 	}
 	return total
 }

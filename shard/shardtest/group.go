@@ -5,14 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Every test group uses this shard ID and this generation. Raft terms in this generation begin at 1.
@@ -51,7 +49,7 @@ type hold struct {
 func NewGroup(n int, c shard.Config) (*Group, error) {
 	g := &Group{cut: map[link]bool{}, held: map[hold]bool{}, config: c, clock: 1_000_000}
 	g.config.Clock = func() uint64 { return g.clock }
-	var conf raftpb.ConfState
+	var conf raftmsg.ConfState
 	for i := 1; i <= n; i++ {
 		conf.Voters = append(conf.Voters, uint64(ident.NewPeerID(ident.StoreID(i), 1, 1)))
 	}
@@ -90,7 +88,7 @@ type member struct {
 }
 
 // newMember creates a member whose data is empty, and whose log starts at index 1.
-func newMember(number int, conf raftpb.ConfState) (*member, error) {
+func newMember(number int, conf raftmsg.ConfState) (*member, error) {
 	m := &member{number: number, engine: mem.New(mem.Options{})}
 	space, err := m.engine.CreateSpace()
 	if err != nil {
@@ -106,7 +104,7 @@ func newMember(number int, conf raftpb.ConfState) (*member, error) {
 	peer := ident.NewPeerID(ident.StoreID(number), 1, 1)
 	m.kept = raftlog.Persisted{
 		Shard: theShard, Generation: generation, Peer: peer, Base: base,
-		HardState: raftpb.HardState{Term: 1, Commit: 1},
+		HardState: raftmsg.HardState{Term: 1, Commit: 1},
 	}
 	return m, m.engine.Commit(b, true)
 }
@@ -162,7 +160,7 @@ func (m *member) lose() error {
 		Shard: theShard, Generation: generation,
 		Peer:      ident.NewPeerID(ident.StoreID(m.number), ident.Boot(m.lives+1), 1),
 		Base:      state.Applied,
-		HardState: raftpb.HardState{Term: state.Applied.Term, Commit: state.Applied.Index},
+		HardState: raftmsg.HardState{Term: state.Applied.Term, Commit: state.Applied.Index},
 	}
 	return nil
 }
@@ -183,11 +181,11 @@ func (m *member) persist(f raftlog.Frame) {
 		m.kept.Entries = slices.Clone(f.Entries)
 		return
 	}
-	if !raft.IsEmptyHardState(f.HardState) {
+	if !f.HardState.IsEmpty() {
 		m.kept.HardState = f.HardState
 	}
 	if len(f.Entries) > 0 {
-		below := f.Entries[0].Index - m.kept.Base.Index - 1
+		below := f.Entries[0].GetIndex() - m.kept.Base.Index - 1
 		m.kept.Entries = append(slices.Clone(m.kept.Entries[:below]), f.Entries...)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // instruct runs a test command that gives a member an instruction, as the placement driver would. The forms are:
@@ -76,7 +77,7 @@ func (g *Group) change(words []string, confIndex uint64) (c shard.Change, err er
 			return c, err
 		}
 	}
-	c.Changes = []raftpb.ConfChangeSingle{{Type: kind, NodeID: uint64(m.kept.Peer)}}
+	c.Changes = []raftmsg.ConfChangeSingle{{Type: kind, NodeID: uint64(m.kept.Peer)}}
 	return c, nil
 }
 

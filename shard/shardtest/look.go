@@ -66,15 +66,15 @@ func (g *Group) log(m *member) error {
 		return err
 	}
 	for i := range m.kept.Entries {
-		e := &m.kept.Entries[i]
-		g.say("%d/%d %s", e.Term, e.Index, meaning(e))
+		e := m.kept.Entries[i]
+		g.say("%d/%d %s", e.GetTerm(), e.GetIndex(), meaning(e))
 	}
 	return nil
 }
 
 func meaning(e *raftpb.Entry) string {
 	switch {
-	case e.Type != raftpb.EntryNormal:
+	case e.GetType() != raftpb.EntryNormal:
 		return "the members change"
 	case len(e.Data) == 0:
 		return "a leader begins"
@@ -112,8 +112,8 @@ func (g *Group) tellFlight() error {
 		if len(s.Entries) > 0 {
 			text += fmt.Sprintf(", %d entries", len(s.Entries))
 		}
-		if len(s.Context) == 16 && s.Type != raftpb.MsgVote {
-			text += fmt.Sprintf(", round %d", binary.LittleEndian.Uint64(s.Context[8:])&(1<<40-1))
+		if len(s.Context) > 0 && (s.Type == raftpb.MsgHeartbeat || s.Type == raftpb.MsgHeartbeatResp) {
+			text += fmt.Sprintf(", round %d", binary.LittleEndian.Uint64(s.Context))
 		}
 		g.say("%s", text)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // maxRounds bounds the iterations of Group.run, in case the group never becomes idle.
@@ -155,7 +156,7 @@ func (g *Group) tick(members []*member) error {
 // new campaign.
 func (g *Group) elect(m *member) error {
 	term := m.replica.Status().Term
-	m.replica.Step(generation, raftpb.Message{Type: raftpb.MsgTimeoutNow, To: uint64(m.kept.Peer)})
+	m.replica.Step(generation, raftmsg.Message{Type: raftpb.MsgTimeoutNow, To: uint64(m.kept.Peer)})
 	if m.replica.Status().Term == term {
 		m.replica.Campaign()
 	}

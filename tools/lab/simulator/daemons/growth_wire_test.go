@@ -10,7 +10,6 @@ import (
 	"sync"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/peerpb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // These kinds of messages have a meaning for the test. Other kinds are named after their gRPC method.
@@ -218,7 +218,7 @@ func (w *wiretap) countEnvelopes(message []byte) {
 			w.counts["Peers/Deliver:heartbeat"]++
 		default:
 			w.counts[raftMessage]++
-			var m raftpb.Message
+			var m raftmsg.Message
 			w.check(m.Unmarshal(e.Message))
 			if len(m.Entries) > 0 {
 				w.counts[logEntry] += len(m.Entries)

@@ -43,8 +43,6 @@ type history struct {
 	marks   map[uint64]mark
 	entries map[entryID]entry // every log entry that was sent
 	leaders map[uint64]ident.PeerID
-	// "rounds" maps the ID of each read round to its Raft term, to check that no ID is reused in another term.
-	rounds map[string]uint64
 	// proposals holds the proposal IDs in all log entries that leaders have sent, to check that no ID is used twice.
 	proposals map[proposalID]bool
 	keys      map[string]*keyHistory
@@ -95,7 +93,7 @@ func newChecker(w *World) *Checker {
 func newHistory() *history {
 	return &history{
 		marks: map[uint64]mark{}, entries: map[entryID]entry{},
-		leaders: map[uint64]ident.PeerID{}, rounds: map[string]uint64{}, proposals: map[proposalID]bool{}, keys: map[string]*keyHistory{},
+		leaders: map[uint64]ident.PeerID{}, proposals: map[proposalID]bool{}, keys: map[string]*keyHistory{},
 	}
 }
 
@@ -152,10 +150,9 @@ func (h *history) at(sequence uint64) *effect {
 	return &h.effects[sequence-1]
 }
 
-// checkMessage checks a sent Raft message against three rules:
+// checkMessage checks a sent Raft message against two rules:
 //   - A term has at most one leader.
 //   - Entries with the same index and term are equal.
-//   - The ID of a read round, in Message.Context, is never used in two terms.
 func (x *Checker) checkMessage(e *transport.Envelope) {
 	m := &e.Message
 	if m.Type != raftpb.MsgApp && m.Type != raftpb.MsgHeartbeat {
@@ -166,43 +163,37 @@ func (x *Checker) checkMessage(e *transport.Envelope) {
 		x.world.fail("two leaders of shard %v in term %d: %v and %v", e.Shard, m.Term, other, e.From)
 	}
 	h.leaders[m.Term] = e.From
-	if len(m.Context) > 0 {
-		if term, ok := h.rounds[string(m.Context)]; ok && term != m.Term {
-			x.world.fail("shard %v: the context %x of a read round is used in terms %d and %d", e.Shard, m.Context, term, m.Term)
-		}
-		h.rounds[string(m.Context)] = m.Term
-	}
 	before := m.LogTerm
 	for i := range m.Entries {
-		sent := &m.Entries[i]
-		id, is := entryID{sent.Index, sent.Term}, entry{hashBytes(sent.Data), before}
+		sent := m.Entries[i]
+		id, is := entryID{sent.GetIndex(), sent.GetTerm()}, entry{hashBytes(sent.Data), before}
 		known, ok := h.entries[id]
 		switch {
 		case !ok:
 			h.entries[id] = is
 			x.checkProposalIDs(h, sent)
 		case known != is:
-			x.world.fail("shard %v has two entries %d of term %d", e.Shard, sent.Index, sent.Term)
+			x.world.fail("shard %v has two entries %d of term %d", e.Shard, sent.GetIndex(), sent.GetTerm())
 		}
-		before = sent.Term
+		before = sent.GetTerm()
 	}
 }
 
 // checkProposalIDs checks that no other log entry has used the proposal IDs of the given entry.
 func (x *Checker) checkProposalIDs(h *history, sent *raftpb.Entry) {
-	if len(sent.Data) == 0 || sent.Type != raftpb.EntryNormal {
+	if len(sent.Data) == 0 || sent.GetType() != raftpb.EntryNormal {
 		return
 	}
 	header, commands, err := command.Decode(sent.Data)
 	if err != nil {
-		x.world.fail("entry %d of term %d: %v", sent.Index, sent.Term, err)
+		x.world.fail("entry %d of term %d: %v", sent.GetIndex(), sent.GetTerm(), err)
 		return
 	}
 	x.world.checkEntry(header, commands)
 	for i := range header.Count {
 		id := proposalID{header.Proposer, header.First + uint64(i)}
 		if h.proposals[id] {
-			x.world.fail("entry %d of term %d: proposal %d of %v has been in another entry", sent.Index, sent.Term, id.number, id.proposer)
+			x.world.fail("entry %d of term %d: proposal %d of %v has been in another entry", sent.GetIndex(), sent.GetTerm(), id.number, id.proposer)
 		}
 		h.proposals[id] = true
 	}

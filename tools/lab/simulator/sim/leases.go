@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // In runs with leases, the stores' clocks and tickers drift apart as far as leases allow.
@@ -89,7 +90,7 @@ func lateLease(w *World) {
 	leader.ticksPaused = true
 	net.isolate(leader.id)
 	if w.writeAtSuccessor(leader) {
-		net.release(func(link, *raftpb.Message) bool { return true })
+		net.release(func(link, *raftmsg.Message) bool { return true })
 		w.readOften(leader, w.now+50*millisecond, nil)
 	}
 	leader.ticksPaused = false
@@ -138,7 +139,7 @@ func restartDuringLease(w *World) {
 	w.clientsPaused = true
 	defer func() { w.clientsPaused = false }()
 	w.renewLease(leader, 60*millisecond)
-	asks := func(l link, m *raftpb.Message) bool {
+	asks := func(l link, m *raftmsg.Message) bool {
 		return m.Type == raftpb.MsgPreVote && l == link{rival.id, victim.id}
 	}
 	net := w.network
@@ -165,7 +166,7 @@ func restartDuringLease(w *World) {
 	net.isolate(leader.id)
 	leader.ticksPaused = true
 	w.advance(tick + tick/5) // the restarted replica is active only after its first tick
-	net.filter, asks = nil, func(link, *raftpb.Message) bool { return true }
+	net.filter, asks = nil, func(link, *raftmsg.Message) bool { return true }
 	net.release(asks)
 	w.readAcrossFailover(leader)
 	leader.ticksPaused = false

@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // modelObserver turns what happens to targetShard into steps of the model. It reads the stores'
@@ -196,7 +197,7 @@ func (o *modelObserver) positionOf(p *progress) position {
 }
 
 // entryAt describes an entry by stores. A joint change that only replaces IDs changes no stores.
-func (o *modelObserver) entryAt(generation uint32, at uint64, conf *raftpb.ConfState) modelEntry {
+func (o *modelObserver) entryAt(generation uint32, at uint64, conf *raftmsg.ConfState) modelEntry {
 	stores := func(peers []uint64) (set number) {
 		for _, p := range peers {
 			set |= 1 << (ident.PeerID(p).Store() - 1)

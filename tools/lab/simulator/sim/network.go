@@ -3,10 +3,9 @@ package sim
 import (
 	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // network carries messages between stores.
@@ -150,7 +149,7 @@ func (n *network) arrive(p packet) {
 }
 
 // release delivers the held messages that match.
-func (n *network) release(matches func(l link, m *raftpb.Message) bool) {
+func (n *network) release(matches func(l link, m *raftmsg.Message) bool) {
 	rest := n.held[:0]
 	for _, p := range n.held {
 		if matches(p.link, &p.envelope.Message) {
@@ -177,6 +176,6 @@ func (n *network) isolate(id ident.StoreID) {
 }
 
 // isHolding reports whether the network is holding back a message for which the given function returns true.
-func (n *network) isHolding(matches func(l link, m *raftpb.Message) bool) bool {
+func (n *network) isHolding(matches func(l link, m *raftmsg.Message) bool) bool {
 	return slices.ContainsFunc(n.held, func(p packet) bool { return matches(p.link, &p.envelope.Message) })
 }

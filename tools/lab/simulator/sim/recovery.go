@@ -176,7 +176,7 @@ func (x *Checker) returnedSequence(h *history, o *operation) uint64 {
 func (h *history) until(end, index uint64) *history {
 	next := &history{
 		effects: slices.Clone(h.effects[:end]), marks: maps.Clone(h.marks), keys: map[string]*keyHistory{},
-		entries: h.entries, leaders: h.leaders, rounds: h.rounds, proposals: h.proposals,
+		entries: h.entries, leaders: h.leaders, proposals: h.proposals,
 	}
 	maps.DeleteFunc(next.marks, func(at uint64, _ mark) bool { return at > index })
 	for i := range next.effects {

@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // scenario is a scripted sequence of faults. Random faults find most bugs; scenarios reach
@@ -382,8 +383,8 @@ func (w *World) candidates() (first, second, voter *node) {
 func secondVote(w *World) {
 	first, second, voter := w.candidates()
 	net := w.network
-	asks := func(from *node) func(l link, m *raftpb.Message) bool {
-		return func(l link, m *raftpb.Message) bool {
+	asks := func(from *node) func(l link, m *raftmsg.Message) bool {
+		return func(l link, m *raftmsg.Message) bool {
 			return m.Type == raftpb.MsgVote && l == link{from.id, voter.id}
 		}
 	}

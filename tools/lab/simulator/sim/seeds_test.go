@@ -58,8 +58,8 @@ func candidateWithShorterLog(w *World) bool {
 		if change != 0 {
 			return drop
 		}
-		if i := slices.IndexFunc(m.Message.Entries, func(e raftpb.Entry) bool { return e.Type != raftpb.EntryNormal }); i >= 0 {
-			change, m.Message.Entries = m.Message.Entries[i].Index, m.Message.Entries[:i+1]
+		if i := slices.IndexFunc(m.Message.Entries, func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal }); i >= 0 {
+			change, m.Message.Entries = m.Message.Entries[i].GetIndex(), m.Message.Entries[:i+1]
 		}
 		return deliver
 	}
