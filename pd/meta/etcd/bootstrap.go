@@ -148,6 +148,6 @@ func (c Config) isUnused() bool {
 		return false
 	}
 	// A bootstrap writes the list of members in term 1, so the first election has term 2.
-	state, err := wal.Verify(zap.NewNop(), datadir.ToWALDir(c.Dir), walpb.Snapshot{})
-	return err == nil && state.Term <= 1
+	state, err := wal.Verify(zap.NewNop(), datadir.ToWALDir(c.Dir), &walpb.Snapshot{})
+	return err == nil && state.GetTerm() <= 1
 }

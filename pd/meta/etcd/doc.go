@@ -17,5 +17,6 @@
 //	checks before a start; the data directory  check.go; datadir.go
 //	warnings about an external etcd            external.go
 //	restarting one member at a time            restart.go, pd/member.go
+//	the version that a member announces        version.go
 //	how etcd's log lines are passed on         log.go
 package etcd

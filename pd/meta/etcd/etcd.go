@@ -104,6 +104,7 @@ type Server struct {
 // Start starts the member. A member with an empty directory or a new address first waits for its peers, at most until
 // ctx ends. Start may return before the member has a quorum; Ready signals the quorum.
 func Start(ctx context.Context, c Config) (*Server, error) {
+	holdVersion()
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	c.grace = cmp.Or(c.grace, restartGrace)
 	log := newLogCore(c.Log.With("part", "etcd"))
@@ -265,8 +266,6 @@ func (c Config) embedded(log *zap.Logger) (*embed.Config, error) {
 	conf.StrictReconfigCheck = false
 
 	conf.LogLevel = "warn"
-	// NewConfig leaves this at zero, which would log every call of another driver as slow.
-	conf.WarningUnaryRequestDuration = embed.DefaultWarningUnaryRequestDuration
 	conf.ZapLoggerBuilder = embed.NewZapLoggerBuilder(log)
 
 	// etcd's JSON gateway would let any page in a browser that reaches this port read and write the cluster's records.

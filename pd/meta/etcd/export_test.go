@@ -64,3 +64,11 @@ func (s *Server) TakeLead(t *testing.T) {
 func (s *Server) PanicAsOutdated() {
 	go s.etcd.GetLogger().Panic("tocommit(48) is out of range [lastIndex(20)]")
 }
+
+// Versions returns etcd's cluster version and storage version, or empty strings while one is unknown.
+func (s *Server) Versions() (cluster, storage string) {
+	if c, st := s.etcd.Server.ClusterVersion(), s.etcd.Server.StorageVersion(); c != nil && st != nil {
+		return c.String(), st.String()
+	}
+	return "", ""
+}

@@ -156,7 +156,6 @@ func (c Config) serves(ctx context.Context, clientURLs []string) bool {
 }
 
 // add registers this process as a learner. It retries while another learner is joining, because etcd allows only one.
-// It also retries after ErrUnhealthy, which drivers of older releases answer until they have been connected for 5 s.
 func (c Config) add(ctx context.Context, client *clientv3.Client, self string) ([]*etcdserverpb.Member, error) {
 	again := time.NewTicker(500 * time.Millisecond)
 	defer again.Stop()
@@ -165,7 +164,7 @@ func (c Config) add(ctx context.Context, client *clientv3.Client, self string) (
 		switch {
 		case err == nil:
 			return resp.Members, nil
-		case !errors.Is(err, rpctypes.ErrUnhealthy) && !errors.Is(err, rpctypes.ErrTooManyLearners):
+		case !errors.Is(err, rpctypes.ErrTooManyLearners):
 			return nil, err
 		}
 		select {

@@ -11,7 +11,7 @@ import (
 )
 
 // A member joins as a learner, which does not count towards the quorum, so a failed join cannot stop the others (R78).
-// The learner asks for its promotion itself. That proves that it runs, and works with a leader of any release.
+// The learner asks for its promotion itself. That proves that it runs.
 
 // becomeVoter returns nil once this member votes, and an error if it is closed first.
 func (s *Server) becomeVoter(c Config) error {

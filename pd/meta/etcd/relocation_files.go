@@ -20,6 +20,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // This file reads the data directory of an etcd member that is not running.
@@ -63,17 +64,17 @@ func readMemberID(dir string) (uint64, error) {
 	defer f.Close()
 	decoder := wal.NewDecoder(fileutil.NewFileReader(f))
 	var record walpb.Record
-	for record.Type != wal.MetadataType {
+	for record.GetType() != wal.MetadataType {
 		if err := decoder.Decode(&record); err != nil {
 			return 0, err
 		}
-		if record.Type == wal.CrcType {
-			decoder.UpdateCRC(record.Crc)
+		if record.GetType() == wal.CrcType {
+			decoder.UpdateCRC(record.GetCrc())
 		}
 	}
 	var metadata etcdserverpb.Metadata
-	err = metadata.Unmarshal(record.Data)
-	return metadata.NodeID, err
+	err = proto.Unmarshal(record.Data, &metadata)
+	return metadata.GetNodeID(), err
 }
 
 // readKeys returns every key in the database of a stopped etcd, with its latest value.
@@ -81,7 +82,7 @@ func readKeys(dir string) ([]*mvccpb.KeyValue, error) {
 	latest := map[string]*mvccpb.KeyValue{}
 	err := eachInBucket(dir, schema.Key.Name(), func(revision, value []byte) error {
 		kv := &mvccpb.KeyValue{}
-		if err := kv.Unmarshal(value); err != nil {
+		if err := proto.Unmarshal(value, kv); err != nil {
 			return err
 		}
 		if mvcc.IsTombstone(revision) {
