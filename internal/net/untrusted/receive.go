@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/protoadapt"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/callstream"
@@ -212,7 +212,7 @@ func (c *call) decode(request any) error {
 		if len(wire) == size {
 			c.overhead = 0
 		}
-		length, overhead := measure(wire, protoadapt.MessageV2Of(request.(protoadapt.MessageV1)))
+		length, overhead := measure(wire, request.(proto.Message))
 		if overhead > maxOverhead {
 			return c.refusal(redislimit.Request.Detail("the request is malformed or has too many fields: send less at once"))
 		}

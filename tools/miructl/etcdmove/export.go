@@ -13,6 +13,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/server/v3/lease/leasepb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/disk/durable"
 	"github.com/miruvor/miruvor/router/client"
@@ -94,7 +95,7 @@ func (r *Export) checkPath() error {
 func (r *Export) fill(ctx context.Context, from Source, db *scratch) (*contents, error) {
 	var sub int64
 	read, err := readAll(ctx, r.Terminal, from, func(kv *mvccpb.KeyValue) error {
-		value, err := kv.Marshal()
+		value, err := proto.Marshal(kv)
 		sub++
 		return errors.Join(err, db.put(keyBucket, changeKey(kv.ModRevision, sub), value))
 	})
@@ -102,7 +103,7 @@ func (r *Export) fill(ctx context.Context, from Source, db *scratch) (*contents,
 		return nil, err
 	}
 	for id, ttl := range read.ttls {
-		value, err := (&leasepb.Lease{ID: id, TTL: ttl}).Marshal()
+		value, err := proto.Marshal(&leasepb.Lease{ID: id, TTL: ttl})
 		if err := errors.Join(err, db.put(leaseBucket, binary.BigEndian.AppendUint64(nil, uint64(id)), value)); err != nil {
 			return nil, err
 		}

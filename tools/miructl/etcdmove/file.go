@@ -12,6 +12,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/server/v3/lease/leasepb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
@@ -117,7 +118,7 @@ func readBuckets(ctx context.Context, tx *bolt.Tx, to *contents) error {
 	}
 	err := leases.ForEach(func(_, value []byte) error {
 		var lease leasepb.Lease
-		if err := lease.Unmarshal(value); err != nil {
+		if err := proto.Unmarshal(value, &lease); err != nil {
 			return inconsistent(err)
 		}
 		to.addLease(lease.ID, lease.TTL)
@@ -141,7 +142,7 @@ func readChanges(ctx context.Context, changes *bolt.Cursor, to *contents) error 
 		to.seen.Add(1)
 		revision, deletion, ok := parseChangeKey(key)
 		kv := &mvccpb.KeyValue{}
-		if !ok || string(key) >= string(later) || kv.Unmarshal(value) != nil {
+		if !ok || string(key) >= string(later) || proto.Unmarshal(value, kv) != nil {
 			return inconsistent(fmt.Sprintf("the change %.32x", key))
 		}
 		later, to.Revision = key, max(to.Revision, revision)

@@ -20,6 +20,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/lease/leasepb"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
@@ -117,7 +118,7 @@ func newCluster(t *testing.T) cluster {
 	c := admintest.New(t, &pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{
 		{Name: "k8s", Id: 1, Etcd: true}, {Name: "shop", Id: 2}, {Name: "tiny", Id: 3, Etcd: true, Quota: &pdpb.Quota{StorageBytes: 10}},
 	}})
-	c.Driver.SetLevel(level.Etcd)
+	c.Driver.SetLevel(level.Oldest)
 	must[any](t)(c.SetEtcd(t.Context(), &kvpb.SetEtcdRequest{Namespace: "k8s", Create: true}))
 	return cluster{c, t, keyspace.EtcdPrefix("k8s")}
 }
@@ -191,10 +192,10 @@ func snapshotOf(t *testing.T, ttls map[int64]int64, kvs ...mvccpb.KeyValue) []by
 		put(keyBucket, changeKey(1, 0), nil) // as after --bump-revision
 		put(leaseBucket, []byte{0}, nil)
 		for id, ttl := range ttls {
-			put(leaseBucket, fmt.Append(nil, id), must[[]byte](t)((&leasepb.Lease{ID: id, TTL: ttl}).Marshal()))
+			put(leaseBucket, fmt.Append(nil, id), must[[]byte](t)(proto.Marshal(&leasepb.Lease{ID: id, TTL: ttl})))
 		}
 		for i, kv := range kvs {
-			put(keyBucket, changeKey(kv.ModRevision, int64(i)), must[[]byte](t)(kv.Marshal()))
+			put(keyBucket, changeKey(kv.ModRevision, int64(i)), must[[]byte](t)(proto.Marshal(kv)))
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	core "github.com/miruvor/miruvor/shard/etcd"
@@ -46,7 +47,7 @@ func (s *Server) browse(ctx context.Context, req *pb.RangeRequest) ([]Browsed, e
 	if err := checkRange(req); err != nil {
 		return nil, err
 	}
-	ctx, sp, done, err := s.admit(ctx, call{name: "range", keys: 1, bytes: req.Size(), request: req})
+	ctx, sp, done, err := s.admit(ctx, call{name: "range", keys: 1, bytes: proto.Size(req), request: req})
 	if err != nil {
 		return nil, err
 	}

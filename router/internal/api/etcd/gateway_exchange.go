@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/protoadapt"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/budget"
 )
@@ -98,7 +98,7 @@ func (x *exchange) decode(request any) error {
 	var text json.RawMessage
 	err := x.requests.Decode(&text)
 	if err == nil {
-		err = protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: maxJSONDepth}.Unmarshal(text, protoadapt.MessageV2Of(request.(protoadapt.MessageV1)))
+		err = protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: maxJSONDepth}.Unmarshal(text, request.(proto.Message))
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		return status.Errorf(codes.InvalidArgument, "%.500v", err)
@@ -161,7 +161,7 @@ func (x *exchange) respond(response any, mayRefuse bool) error {
 // send writes a message in one piece, because some clients take each chunk of HTTP for a whole message.
 func (x *exchange) send(before string, response any, after string, mayRefuse bool) error {
 	// Base64 and the names of fields make the text about twice as large.
-	cost, err := x.gateway.reserve(x.ctx, x.pace, 2*response.(gogoMessage).Size(), mayRefuse)
+	cost, err := x.gateway.reserve(x.ctx, x.pace, 2*sizeOf(response), mayRefuse)
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (x *exchange) send(before string, response any, after string, mayRefuse boo
 	if conn := x.pace.conn; conn != nil {
 		conn.writer.Store(x.pace)
 	}
-	text, err := protojson.MarshalOptions{UseProtoNames: true}.MarshalAppend([]byte(before), protoadapt.MessageV2Of(response.(protoadapt.MessageV1)))
+	text, err := protojson.MarshalOptions{UseProtoNames: true}.MarshalAppend([]byte(before), response.(proto.Message))
 	if err != nil {
 		return err
 	}

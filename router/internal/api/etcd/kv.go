@@ -4,6 +4,7 @@ import (
 	"context"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
@@ -17,7 +18,7 @@ func (k kvService) Put(ctx context.Context, req *pb.PutRequest) (*pb.PutResponse
 		return nil, err
 	}
 	op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: req}}
-	result, header, err := k.writeOne(ctx, call{name: "put", keys: 1, bytes: req.Size(), request: req}, op)
+	result, header, err := k.writeOne(ctx, call{name: "put", keys: 1, bytes: proto.Size(req), request: req}, op)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +33,7 @@ func (k kvService) DeleteRange(ctx context.Context, req *pb.DeleteRangeRequest) 
 		return nil, err
 	}
 	op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: req}}
-	result, header, err := k.writeOne(ctx, call{name: "delete_range", keys: 1, bytes: req.Size(), request: req}, op)
+	result, header, err := k.writeOne(ctx, call{name: "delete_range", keys: 1, bytes: proto.Size(req), request: req}, op)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +61,7 @@ func (k kvService) writeOne(ctx context.Context, c call, op *pb.RequestOp) (*pb.
 // Compact moves the floor. It does not wait even if the request is "physical", because the records stay for the grace
 // period, which is longer than clients wait. No new read can see them.
 func (k kvService) Compact(ctx context.Context, req *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	ctx, sp, done, err := k.admit(ctx, call{name: "compact", keys: 1, bytes: req.Size(), request: req})
+	ctx, sp, done, err := k.admit(ctx, call{name: "compact", keys: 1, bytes: proto.Size(req), request: req})
 	if err != nil {
 		return nil, err
 	}

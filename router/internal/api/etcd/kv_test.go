@@ -169,9 +169,9 @@ func TestBadRequestsGetEtcdsErrors(t *testing.T) {
 	at := func(revision int64) *pb.RequestOp {
 		return getOp(&pb.RangeRequest{Key: []byte("a"), Revision: revision})
 	}
-	put := func(p pb.PutRequest) *pb.RequestOp {
+	put := func(p *pb.PutRequest) *pb.RequestOp {
 		p.Key = []byte("b")
-		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &p}}
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: p}}
 	}
 	for i, c := range []struct {
 		txn  *pb.TxnRequest
@@ -184,11 +184,11 @@ func TestBadRequestsGetEtcdsErrors(t *testing.T) {
 		{txnWith(getOp(&pb.RangeRequest{Key: []byte("a"), SortOrder: 9})), rpctypes.ErrGRPCInvalidSortOption},
 		{txnWith(at(0), txnOp(txnWith(at(0), at(0)))), rpctypes.ErrGRPCTooManyOps},
 		{txnWith(putOp("b", ""), deleteOp("a", "c")), rpctypes.ErrGRPCDuplicateKey},
-		{txnWith(put(pb.PutRequest{IgnoreValue: true})), rpctypes.ErrGRPCKeyNotFound},
-		{txnWith(put(pb.PutRequest{IgnoreValue: true, Value: []byte("v")})), rpctypes.ErrGRPCValueProvided},
-		{txnWith(put(pb.PutRequest{IgnoreLease: true, Lease: 1})), rpctypes.ErrGRPCLeaseProvided},
-		{txnWith(put(pb.PutRequest{Lease: 1})), rpctypes.ErrGRPCLeaseNotFound},
-		{txnWith(put(pb.PutRequest{Value: make([]byte, 2<<20)})), rpctypes.ErrGRPCRequestTooLarge},
+		{txnWith(put(&pb.PutRequest{IgnoreValue: true})), rpctypes.ErrGRPCKeyNotFound},
+		{txnWith(put(&pb.PutRequest{IgnoreValue: true, Value: []byte("v")})), rpctypes.ErrGRPCValueProvided},
+		{txnWith(put(&pb.PutRequest{IgnoreLease: true, Lease: 1})), rpctypes.ErrGRPCLeaseProvided},
+		{txnWith(put(&pb.PutRequest{Lease: 1})), rpctypes.ErrGRPCLeaseNotFound},
+		{txnWith(put(&pb.PutRequest{Value: make([]byte, 2<<20)})), rpctypes.ErrGRPCRequestTooLarge},
 		{txnWith(at(2)), rpctypes.ErrGRPCCompacted},
 		{txnWith(at(4)), rpctypes.ErrGRPCFutureRev},
 		{txnWith(putOp("b", ""), at(2)), rpctypes.ErrGRPCCompacted},

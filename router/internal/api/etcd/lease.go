@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	core "github.com/miruvor/miruvor/shard/etcd"
@@ -29,7 +30,7 @@ type leaseService struct{ server *Server }
 
 // LeaseGrant chooses a random ID if the client has chosen none.
 func (l leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
-	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_grant", keys: 1, bytes: r.Size()})
+	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_grant", keys: 1, bytes: proto.Size(r)})
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +48,7 @@ func (l leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 
 // LeaseRevoke deletes a lease and its keys.
 func (l leaseService) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_revoke", keys: 1, bytes: r.Size(), request: r})
+	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_revoke", keys: 1, bytes: proto.Size(r), request: r})
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +130,7 @@ func (l leaseService) receiveRenewals(ctx context.Context, wire pb.Lease_LeaseKe
 func (l leaseService) renew(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
 	response := &pb.LeaseKeepAliveResponse{ID: r.ID}
 	ctx, tracked := l.server.track(ctx, "LeaseKeepAlive", r)
-	err := l.server.persist(ctx, call{name: "lease_keep_alive", keys: 1, bytes: r.Size(), request: r}, func(ctx context.Context, sp *space) error {
+	err := l.server.persist(ctx, call{name: "lease_keep_alive", keys: 1, bytes: proto.Size(r), request: r}, func(ctx context.Context, sp *space) error {
 		out, err := sp.send(ctx, &core.Command{Kind: core.Renew, Lease: r.ID})
 		response.Header, response.TTL = l.server.header(sp, out.Revision), out.TTL
 		if errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
@@ -143,7 +144,7 @@ func (l leaseService) renew(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*
 
 // LeaseTimeToLive reports a TTL of -1 for an unknown lease.
 func (l leaseService) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_time_to_live", keys: 1, bytes: r.Size()})
+	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_time_to_live", keys: 1, bytes: proto.Size(r)})
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +181,7 @@ func (l leaseService) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 
 // LeaseLeases lists the leases in the order of their IDs.
 func (l leaseService) LeaseLeases(ctx context.Context, r *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_leases", keys: 1, bytes: r.Size(), request: r})
+	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_leases", keys: 1, bytes: proto.Size(r), request: r})
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/tap"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/untrusted"
@@ -116,11 +117,8 @@ func (s *Server) describe(service *grpc.ServiceDesc, m method, meter *meter) {
 // charged counts a response against the caller's quota, and against the router's memory until gRPC has written it.
 // A unary call has no pace yet.
 func (s *Server) charged(ctx context.Context, p *pace, response any, mayRefuse bool) (any, error) {
-	m, ok := response.(gogoMessage)
-	if !ok {
-		return response, nil
-	}
-	size := m.Size()
+	m := response.(proto.Message)
+	size := proto.Size(m)
 	if p == nil && calls.ValueCost(size) > 0 {
 		p = s.newPace(ctx)
 	}
@@ -168,22 +166,19 @@ func (c chargedStream) SendMsg(message any) error {
 	return c.ServerStream.SendMsg(message)
 }
 
-// gogoMessage has the methods that gogo/protobuf has generated for etcd's messages.
-type gogoMessage interface {
-	Size() int
-	MarshalToSizedBuffer(to []byte) (int, error)
-}
-
-// sizedMessage is a vtcodec.Message, so that it is encoded into a pooled buffer.
+// sizedMessage is a response that proto.Size has measured, and that must not change any more. It is a vtcodec.Message,
+// so that it is encoded into a pooled buffer.
 type sizedMessage struct {
-	gogoMessage
-
-	size int
+	message proto.Message
+	size    int
 }
 
 func (m sizedMessage) SizeVT() int { return m.size }
+
+// MarshalToSizedBufferVT uses the sizes that proto.Size has left in the message, which saves a pass over a list's keys.
 func (m sizedMessage) MarshalToSizedBufferVT(to []byte) (int, error) {
-	return m.MarshalToSizedBuffer(to)
+	written, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(to[:0], m.message)
+	return len(written), err
 }
 
 // afterHandshake gives gRPC the state of a connection whose TLS handshake the [Listener] has already done.

@@ -184,7 +184,7 @@ func (c pacedCodec) Marshal(message any) (mem.BufferSlice, error) {
 	p, cost := m.pace, m.cost
 	p.hold(cost)
 	pool := &partPool{BufferPool: vtcodec.Buffers, whole: vtcodec.Buffers.Get(m.size), pace: p, cost: cost}
-	if _, err := m.MarshalToSizedBuffer(*pool.whole); err != nil {
+	if _, err := m.MarshalToSizedBufferVT(*pool.whole); err != nil {
 		p.release(cost)
 		return nil, err
 	}

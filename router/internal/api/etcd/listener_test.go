@@ -195,7 +195,7 @@ func TestUnknownAndMalformedCallsAreRefused(t *testing.T) {
 func TestADeepTxnIsRefusedBeforeItIsDecoded(t *testing.T) {
 	p := openPort(t, router.Config{EtcdMaxTxnOps: 1000})
 	send := func(depth int) error {
-		// etcd's encoder needs quadratic time for this, so the test writes the fields from the inside out.
+		// The encoder would recurse as deeply as the decoder, so the test writes the fields from the inside out.
 		var reversed []byte
 		for level := range 2 * (depth - 1) {
 			number := []protowire.Number{4, 2, 4, 3}[level%4]
@@ -204,7 +204,9 @@ func TestADeepTxnIsRefusedBeforeItIsDecoded(t *testing.T) {
 			reversed = append(reversed, field...)
 		}
 		slices.Reverse(reversed)
-		_, err := p.kv.Txn(t.Context(), &pb.TxnRequest{XXX_unrecognized: reversed})
+		request := &pb.TxnRequest{}
+		request.ProtoReflect().SetUnknown(reversed)
+		_, err := p.kv.Txn(t.Context(), request)
 		return err
 	}
 	p.must(send(256))

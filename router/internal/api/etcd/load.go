@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -81,8 +82,8 @@ func (s trackedStream) SendMsg(m any) error {
 }
 
 func sizeOf(message any) int {
-	if m, ok := message.(interface{ Size() int }); ok {
-		return m.Size()
+	if m, ok := message.(proto.Message); ok {
+		return proto.Size(m)
 	}
 	return 0
 }

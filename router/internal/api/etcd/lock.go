@@ -54,9 +54,9 @@ func (s *Server) withClient(ctx context.Context, name string, use func(context.C
 	defer done()
 	// The client's own context outlives the call, because a waiter that gives up deletes its key with it.
 	client := clientv3.NewCtxClient(context.WithoutCancel(ctx))
-	client.KV = clientv3.NewKVFromKVClient(adapter.KvServerToKvClient(wholeTxns{kvService{s}}), client)
-	client.Watcher = clientv3.NewWatchFromWatchClient(adapter.WatchServerToWatchClient(watchService{s}), client)
-	client.Lease = unrenewed{clientv3.NewLeaseFromLeaseClient(adapter.LeaseServerToLeaseClient(leaseService{s}), client, time.Second)}
+	client.KV = clientv3.NewKVFromKVClient(adapter.KvServerToKvClient(wholeTxns{kvService: kvService{s}}), client)
+	client.Watcher = clientv3.NewWatchFromWatchClient(adapter.WatchServerToWatchClient(watchServer{watchService: watchService{s}}), client)
+	client.Lease = unrenewed{clientv3.NewLeaseFromLeaseClient(adapter.LeaseServerToLeaseClient(leaseServer{leaseService: leaseService{s}}), client, time.Second)}
 	defer client.Close()
 	if err := use(ctx, client); err != nil {
 		// An inner call can be ended before the outer one, and the services then report only that they have lost it.
@@ -74,9 +74,28 @@ func withCode(err error) error {
 	return err
 }
 
+// etcd's adapters take the generated interfaces of servers, which only an embedded type can complete.
+type (
+	watchServer struct {
+		watchService
+		pb.UnsafeWatchServer
+	}
+	leaseServer struct {
+		leaseService
+		pb.UnsafeLeaseServer
+	}
+)
+
 // wholeTxns finishes a Txn although its caller has left. The services delete a waiter's key only if they have seen the
 // Txn that puts it succeed, and a forgotten key would hold the lock until its lease ends.
-type wholeTxns struct{ kvService }
+type wholeTxns struct {
+	kvService
+	pb.UnsafeKVServer
+}
+
+func (w wholeTxns) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
+	return w.kvService.RangeStream(r, stream)
+}
 
 func (w wholeTxns) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	return w.kvService.Txn(context.WithoutCancel(ctx), r)

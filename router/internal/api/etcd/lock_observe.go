@@ -53,12 +53,8 @@ func (w *pacedWatch) Send(r *pb.WatchResponse) error {
 	if r.Canceled {
 		return io.EOF
 	}
-	response := clientv3.WatchResponse{Header: *r.Header, Events: make([]*clientv3.Event, len(r.Events))}
-	for i, e := range r.Events {
-		response.Events[i] = (*clientv3.Event)(e)
-	}
 	select {
-	case w.events <- response:
+	case w.events <- clientv3.WatchResponse{Header: r.Header, Events: r.Events}:
 		return nil
 	case <-w.ctx.Done():
 		return w.ctx.Err()

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -78,7 +79,7 @@ func (s statusService) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 		return nil, err
 	}
 	// A login is not refused for the rate, because clients would then give up their watches.
-	caller.ChargeMore(1, r.Size())
+	caller.ChargeMore(1, proto.Size(r))
 	caller.Audit(loginAction, &guard.Effect{Target: "namespace " + namespace.Name})
 	// A policy that has just changed gives an empty ticket. The next call is then refused, and the client logs in again.
 	return &pb.AuthenticateResponse{Header: s.header(s.spaces.get(namespace.Name, namespace.ID), 0), Token: caller.Ticket()}, nil

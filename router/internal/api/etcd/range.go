@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
@@ -17,7 +18,7 @@ func (k kvService) Range(ctx context.Context, req *pb.RangeRequest) (response *p
 	if err := checkRange(req); err != nil {
 		return nil, err
 	}
-	ctx, sp, done, err := k.admit(ctx, call{name: "range", keys: 1, bytes: req.Size(), request: req})
+	ctx, sp, done, err := k.admit(ctx, call{name: "range", keys: 1, bytes: proto.Size(req), request: req})
 	if err != nil {
 		return nil, err
 	}

@@ -3,13 +3,13 @@ package etcd
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	core "github.com/miruvor/miruvor/shard/etcd"
@@ -21,7 +21,7 @@ func (k kvService) RangeStream(req *pb.RangeRequest, stream grpc.ServerStream) e
 	if err := checkRangeStream(req); err != nil {
 		return err
 	}
-	ctx, sp, done, err := k.admit(stream.Context(), call{name: "range_stream", keys: 1, bytes: req.Size(), request: req, lasting: true})
+	ctx, sp, done, err := k.admit(stream.Context(), call{name: "range_stream", keys: 1, bytes: proto.Size(req), request: req, lasting: true})
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (k kvService) RangeStream(req *pb.RangeRequest, stream grpc.ServerStream) e
 	case err != nil:
 		return toEtcd(cmp.Or(context.Cause(ctx), err))
 	}
-	return stream.SendMsg(&rangeChunk{last})
+	return stream.SendMsg(&pb.RangeStreamResponse{RangeResponse: last})
 }
 
 func checkRangeStream(req *pb.RangeRequest) error {
@@ -111,28 +111,9 @@ func (r *reader) sendChunk(keys []keyState, withValues bool, stream grpc.ServerS
 		return err
 	}
 	r.release()
-	if err := stream.SendMsg(&rangeChunk{&pb.RangeResponse{Kvs: list}}); err != nil {
+	if err := stream.SendMsg(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: list}}); err != nil {
 		return err
 	}
 	guard.From(r.ctx).Pace(r.ctx)
 	return nil
 }
-
-// rangeChunk is the RangeStreamResponse of etcd 3.7, whose only field is a RangeResponse.
-type rangeChunk struct{ response *pb.RangeResponse }
-
-const rangeChunkTag = 1<<3 | 2 // field 1, with a length
-
-func (c *rangeChunk) Size() int {
-	size := c.response.Size()
-	return len(chunkPrefix(size)) + size
-}
-
-func (c *rangeChunk) MarshalToSizedBuffer(to []byte) (int, error) {
-	size, err := c.response.MarshalToSizedBuffer(to)
-	prefix := chunkPrefix(size)
-	copy(to[len(to)-size-len(prefix):], prefix)
-	return len(prefix) + size, err
-}
-
-func chunkPrefix(size int) []byte { return binary.AppendUvarint([]byte{rangeChunkTag}, uint64(size)) }

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -42,27 +42,27 @@ func TestTheOptionsOfARange(t *testing.T) {
 	}
 	const descend, ascend = pb.RangeRequest_DESCEND, pb.RangeRequest_ASCEND
 	for _, c := range []struct {
-		req  pb.RangeRequest
+		req  *pb.RangeRequest
 		want string
 	}{
-		{pb.RangeRequest{}, "a9 b1 c3 d5 of 4"},
-		{pb.RangeRequest{Limit: 2}, "a9 b1 more of 4"},
-		{pb.RangeRequest{Limit: 4}, "a9 b1 c3 d5 of 4"},
-		{pb.RangeRequest{Limit: 1<<63 - 1, KeysOnly: true}, "a b c d of 4"},
-		{pb.RangeRequest{Limit: 1, CountOnly: true}, "of 4"},
-		{pb.RangeRequest{Revision: 4}, "a9 b2 c3 of 3"},
-		{pb.RangeRequest{Revision: 3, CountOnly: true}, "of 2"},
-		{pb.RangeRequest{SortOrder: descend, Limit: 1}, "d5 more of 4"},
-		{pb.RangeRequest{SortTarget: pb.RangeRequest_VALUE, SortOrder: descend, KeysOnly: true}, "a d c b of 4"},
-		{pb.RangeRequest{SortTarget: pb.RangeRequest_MOD, SortOrder: ascend, Limit: 1}, "c3 more of 4"},
-		{pb.RangeRequest{SortTarget: pb.RangeRequest_MOD, Limit: 1}, "a9 more of 4"},
-		{pb.RangeRequest{SortTarget: pb.RangeRequest_VERSION, SortOrder: descend, Limit: 1}, "b1 more of 4"},
-		{pb.RangeRequest{SortTarget: pb.RangeRequest_CREATE, SortOrder: descend, MaxCreateRevision: 3, Limit: 1}, "c3 more of 4"},
-		{pb.RangeRequest{MinModRevision: 4, MaxModRevision: 5}, "a9 b1 of 4"},
-		{pb.RangeRequest{MinCreateRevision: 5, Limit: 1}, "d5 of 4"},
+		{&pb.RangeRequest{}, "a9 b1 c3 d5 of 4"},
+		{&pb.RangeRequest{Limit: 2}, "a9 b1 more of 4"},
+		{&pb.RangeRequest{Limit: 4}, "a9 b1 c3 d5 of 4"},
+		{&pb.RangeRequest{Limit: 1<<63 - 1, KeysOnly: true}, "a b c d of 4"},
+		{&pb.RangeRequest{Limit: 1, CountOnly: true}, "of 4"},
+		{&pb.RangeRequest{Revision: 4}, "a9 b2 c3 of 3"},
+		{&pb.RangeRequest{Revision: 3, CountOnly: true}, "of 2"},
+		{&pb.RangeRequest{SortOrder: descend, Limit: 1}, "d5 more of 4"},
+		{&pb.RangeRequest{SortTarget: pb.RangeRequest_VALUE, SortOrder: descend, KeysOnly: true}, "a d c b of 4"},
+		{&pb.RangeRequest{SortTarget: pb.RangeRequest_MOD, SortOrder: ascend, Limit: 1}, "c3 more of 4"},
+		{&pb.RangeRequest{SortTarget: pb.RangeRequest_MOD, Limit: 1}, "a9 more of 4"},
+		{&pb.RangeRequest{SortTarget: pb.RangeRequest_VERSION, SortOrder: descend, Limit: 1}, "b1 more of 4"},
+		{&pb.RangeRequest{SortTarget: pb.RangeRequest_CREATE, SortOrder: descend, MaxCreateRevision: 3, Limit: 1}, "c3 more of 4"},
+		{&pb.RangeRequest{MinModRevision: 4, MaxModRevision: 5}, "a9 b1 of 4"},
+		{&pb.RangeRequest{MinCreateRevision: 5, Limit: 1}, "d5 of 4"},
 	} {
 		c.req.Key, c.req.RangeEnd = []byte{0}, []byte{0}
-		r, got := f.get(&c.req), ""
+		r, got := f.get(c.req), ""
 		for _, kv := range r.Kvs {
 			got += fmt.Sprintf("%s%s ", kv.Key, kv.Value)
 		}
@@ -180,7 +180,7 @@ func TestAReplyIsHeldWithinTheBudget(t *testing.T) {
 	}
 }
 
-// chunkRecorder decodes what RangeStream sends.
+// chunkRecorder keeps what RangeStream sends.
 type chunkRecorder struct {
 	grpc.ServerStream
 
@@ -192,18 +192,13 @@ type chunkRecorder struct {
 func (c *chunkRecorder) Context() context.Context { return c.f.ctx }
 
 func (c *chunkRecorder) SendMsg(m any) error {
-	chunk := m.(*rangeChunk)
-	encoded := make([]byte, chunk.Size())
-	n, err := chunk.MarshalToSizedBuffer(encoded)
-	c.f.check(err)
-	field, _, tagBytes := protowire.ConsumeTag(encoded)
-	inner, innerBytes := protowire.ConsumeBytes(encoded[tagBytes:])
-	if field != 1 || n != len(encoded) || tagBytes+innerBytes != n || n > chunkBytes {
-		c.f.t.Fatalf("a chunk of %d bytes is malformed or too large", n)
+	chunk := m.(*pb.RangeStreamResponse)
+	if size := proto.Size(chunk); size > chunkBytes {
+		c.f.t.Fatalf("a chunk has %d bytes", size)
 	}
-	c.chunks = append(c.chunks, &pb.RangeResponse{})
+	c.chunks = append(c.chunks, proto.CloneOf(chunk.RangeResponse))
 	c.sent()
-	return c.chunks[len(c.chunks)-1].Unmarshal(inner)
+	return nil
 }
 
 func TestRangeStreamSendsOneRevisionWithBoundedMemory(t *testing.T) {
@@ -238,21 +233,21 @@ func TestRangeStreamSendsOneRevisionWithBoundedMemory(t *testing.T) {
 func BenchmarkRange(b *testing.B) {
 	f := open(b, Config{})
 	f.fill(10_000, strings.Repeat("v", 2<<10))
-	list := func(req pb.RangeRequest) func() {
+	list := func(first *pb.RangeRequest) func() {
 		return func() {
-			req := req
+			req := proto.CloneOf(first)
 			req.Key, req.RangeEnd = []byte("k"), []byte("l")
 			f.put("other", "")
-			for r := f.get(&req); r.More; r = f.get(&req) {
+			for r := f.get(req); r.More; r = f.get(req) {
 				req.Key, req.Revision = append(slices.Clone(r.Kvs[len(r.Kvs)-1].Key), 0), r.Header.Revision
 			}
 		}
 	}
 	for name, call := range map[string]func(){
 		"get":   func() { f.get(keyRange("k00001", "")) },
-		"list":  list(pb.RangeRequest{}),
-		"paged": list(pb.RangeRequest{Limit: 500}),
-		"count": list(pb.RangeRequest{CountOnly: true}),
+		"list":  list(&pb.RangeRequest{}),
+		"paged": list(&pb.RangeRequest{Limit: 500}),
+		"count": list(&pb.RangeRequest{CountOnly: true}),
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()

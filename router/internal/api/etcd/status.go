@@ -3,6 +3,7 @@ package etcd
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net"
 	"net/url"
 	"slices"
@@ -116,7 +117,8 @@ func (s statusService) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.Sta
 		DbSize: size, DbSizeInUse: size, DbSizeQuota: quota,
 	}
 	for _, alarm := range alarms {
-		response.Errors = append(response.Errors, alarm.String())
+		// Scripts match this text, and the message's own String varies its spaces from build to build.
+		response.Errors = append(response.Errors, fmt.Sprintf("memberID:%d alarm:%v ", alarm.MemberID, alarm.Alarm))
 	}
 	return response, nil
 }

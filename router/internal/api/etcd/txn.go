@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
 
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
@@ -16,7 +17,7 @@ func (k kvService) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse
 		return nil, err
 	}
 	ops, writes := survey(req)
-	ctx, sp, done, err := k.admit(ctx, call{name: "txn", keys: ops, bytes: req.Size(), request: req})
+	ctx, sp, done, err := k.admit(ctx, call{name: "txn", keys: ops, bytes: proto.Size(req), request: req})
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	core "github.com/miruvor/miruvor/shard/etcd"
@@ -177,7 +178,7 @@ func (d *delivery) makeEvents(ctx context.Context) error {
 	for i, c := range d.changes {
 		d.events[i], events[i].Kv = &events[i], &c.kv
 		if !c.Exists() {
-			events[i].Type = mvccpb.DELETE
+			events[i].Type = mvccpb.Event_DELETE
 		}
 		if !d.watch.needsPrevious(c) {
 			continue
@@ -234,7 +235,7 @@ func (d *delivery) before(ctx context.Context, revision int64, c *change) (_ *ch
 // eventsWithin returns how many events take less than a limit in a response, but at least one.
 func eventsWithin(events []*mvccpb.Event, limit int) int {
 	for i, e := range events {
-		if limit -= 1 + protowire.SizeBytes(e.Size()); limit <= 0 {
+		if limit -= 1 + protowire.SizeBytes(proto.Size(e)); limit <= 0 {
 			return max(i, 1)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -61,8 +62,8 @@ func TestAStalledWatchSkipsNothingAndHoldsLittle(t *testing.T) {
 			t.Errorf("the stalled watch got %v", got)
 		}
 		for _, r := range responses {
-			if last := r.Events[len(r.Events)-1].Kv.ModRevision; r.Size() > eventResponseBytes+16<<10 || r.Header.Revision != last {
-				t.Errorf("a response up to revision %d has %d bytes and the revision %d", last, r.Size(), r.Header.Revision)
+			if last := r.Events[len(r.Events)-1].Kv.ModRevision; proto.Size(r) > eventResponseBytes+16<<10 || r.Header.Revision != last {
+				t.Errorf("a response up to revision %d has %d bytes and the revision %d", last, proto.Size(r), r.Header.Revision)
 			}
 		}
 	})
@@ -127,8 +128,8 @@ func TestARevisionIsDividedOnlyIntoRequestedFragments(t *testing.T) {
 			}
 			fragments := divided.drain()
 			for i, r := range fragments {
-				if r.Fragment != (i < len(fragments)-1) || r.Size() >= DefaultMaxRequestBytes+messageSlackBytes {
-					t.Errorf("fragment %d has %d bytes and the mark %t", i, r.Size(), r.Fragment)
+				if r.Fragment != (i < len(fragments)-1) || proto.Size(r) >= DefaultMaxRequestBytes+messageSlackBytes {
+					t.Errorf("fragment %d has %d bytes and the mark %t", i, proto.Size(r), r.Fragment)
 				}
 			}
 			if len(fragments) != 3 || len(revisionsOf(fragments)) != keys || len(revisionsOf(first.drain())) != 1 {

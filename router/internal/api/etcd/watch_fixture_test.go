@@ -168,7 +168,7 @@ func showWatchResponse(r *pb.WatchResponse) (lines []string) {
 		add("progress %d", r.Header.Revision)
 	}
 	for _, e := range r.Events {
-		if e.Type == mvccpb.DELETE {
+		if e.Type == mvccpb.Event_DELETE {
 			add("deleted %s", showKVs(e.Kv, e.PrevKv))
 		} else {
 			add("%s", showKVs(e.Kv, e.PrevKv))

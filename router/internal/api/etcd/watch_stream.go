@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	core "github.com/miruvor/miruvor/shard/etcd"
@@ -107,7 +108,7 @@ func (s *watchStream) receive(ctx context.Context, requests chan<- watchRequest)
 		r := watchRequest{WatchRequest: received}
 		if r.GetCreateRequest() != nil {
 			ctx, tracked := s.server.track(ctx, "Watch", r.GetCreateRequest())
-			r.refusal = s.server.persist(ctx, call{name: "watch", keys: 1, bytes: r.Size()}, func(ctx context.Context, _ *space) (err error) {
+			r.refusal = s.server.persist(ctx, call{name: "watch", keys: 1, bytes: proto.Size(r)}, func(ctx context.Context, _ *space) (err error) {
 				r.head, err = s.space.head(ctx)
 				return err
 			})
@@ -379,7 +380,7 @@ func (s *watchStream) sendEvents(d *delivery, header *pb.ResponseHeader) error {
 	for events := d.events; len(events) > 0; {
 		n := len(events)
 		if limit := s.server.config.MaxRequestBytes + messageSlackBytes; d.watch.fragments && d.bytes >= limit {
-			n = eventsWithin(events, limit-(&pb.WatchResponse{Header: header, WatchId: d.watch.id, Fragment: true}).Size())
+			n = eventsWithin(events, limit-proto.Size(&pb.WatchResponse{Header: header, WatchId: d.watch.id, Fragment: true}))
 		}
 		if n == len(events) {
 			d.release() // The listener charges what it is given.

@@ -82,12 +82,12 @@ func (h *history) changes(key, end []byte, revision int64) (events []*clientv3.E
 	before, now := h.revisions[min(int(revision)-1, len(h.revisions))-1], h.latest()
 	for _, kv := range before.within(key, end) {
 		if now[string(kv.Key)] == nil {
-			events = append(events, &clientv3.Event{Type: mvccpb.DELETE, Kv: kv})
+			events = append(events, &clientv3.Event{Type: mvccpb.Event_DELETE, Kv: kv})
 		}
 	}
 	for _, kv := range now.within(key, end) {
 		if before[string(kv.Key)] != kv {
-			events = append(events, &clientv3.Event{Type: mvccpb.PUT, Kv: kv})
+			events = append(events, &clientv3.Event{Type: mvccpb.Event_PUT, Kv: kv})
 		}
 	}
 	return events

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -227,7 +228,7 @@ type etcdLoadClient struct {
 	random *rand.Rand
 	writes int
 	// seen is its latest list.
-	seen clientv3.GetResponse
+	seen *pb.RangeResponse
 }
 
 func (c *etcdLoadClient) call(ctx context.Context) etcdCall {
@@ -243,7 +244,7 @@ func (c *etcdLoadClient) call(ctx context.Context) etcdCall {
 	case 3:
 		return c.getTwo(ctx, key, other)
 	case 4:
-		return c.list(ctx, "old list", max(1, c.seen.Header.GetRevision()-c.random.Int64N(60)))
+		return c.list(ctx, "old list", max(1, c.seen.GetHeader().GetRevision()-c.random.Int64N(60)))
 	}
 	return c.list(ctx, "list", 0)
 }
@@ -261,7 +262,7 @@ func (c *etcdLoadClient) put(ctx context.Context, key, value string) etcdCall {
 // swap writes one key and deletes another, if the first is as the client has last seen it. In both cases it lists the keys.
 func (c *etcdLoadClient) swap(ctx context.Context, key, other, value string) etcdCall {
 	var seen int64
-	for _, kv := range c.seen.Kvs {
+	for _, kv := range c.seen.GetKvs() {
 		if string(kv.Key) == key {
 			seen = kv.ModRevision
 		}
@@ -272,7 +273,7 @@ func (c *etcdLoadClient) swap(ctx context.Context, key, other, value string) etc
 	if err != nil {
 		return etcdCall{kind: "swap", value: value, err: err}
 	}
-	c.seen = clientv3.GetResponse(*r.Responses[len(r.Responses)-1].GetResponseRange())
+	c.seen = r.Responses[len(r.Responses)-1].GetResponseRange()
 	call, kvs, before := etcdCall{kind: "swap", value: value, revision: r.Header.Revision}, c.seen.Kvs, r.Header.Revision-1
 	if !r.Succeeded {
 		call.kind, call.refused, before = "lost swap", true, r.Header.Revision
@@ -311,7 +312,7 @@ func (c *etcdLoadClient) list(ctx context.Context, kind string, revision int64) 
 		return etcdCall{kind: kind, err: err}
 	}
 	if revision == 0 {
-		c.seen, revision = *r, r.Header.Revision
+		c.seen, revision = (*pb.RangeResponse)(r), r.Header.Revision
 	}
 	return etcdCall{kind: kind, revision: r.Header.Revision, check: func(h *etcdHistory) error {
 		want := h.list("k/", revision)

@@ -75,7 +75,7 @@ func newEtcdHistory(events []*mvccpb.Event) (*etcdHistory, error) {
 		if err := sameKeys([]*mvccpb.KeyValue{e.PrevKv}, []*mvccpb.KeyValue{h.find(key, revision-1)}); err != nil {
 			return nil, fmt.Errorf("the previous value of %s: %w", describeEvent(e), err)
 		}
-		if e.Type == mvccpb.DELETE {
+		if e.Type == mvccpb.Event_DELETE {
 			delete(h.states[revision], key)
 			continue
 		}

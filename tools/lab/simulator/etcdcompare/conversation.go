@@ -40,7 +40,7 @@ type Server struct {
 	Routers [2]*grpc.ClientConn
 	// Pass lets virtual time pass, in which a lease expires and history is trimmed. It may also move the data.
 	//
-	// It is nil for the embedded etcd. That has its lease revoked instead, and answers a Range in place of a RangeStream.
+	// It is nil for the embedded etcd. That has its lease revoked instead.
 	Pass func(time.Duration)
 }
 

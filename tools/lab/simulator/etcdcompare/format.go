@@ -60,7 +60,7 @@ func formatFields(text *strings.Builder, message reflect.Value, separator string
 	for i := range message.NumField() {
 		field := message.Field(i)
 		switch {
-		case field.IsZero() || (field.Kind() == reflect.Slice && field.Len() == 0):
+		case !message.Type().Field(i).IsExported() || field.IsZero() || (field.Kind() == reflect.Slice && field.Len() == 0):
 			continue
 		case field.Kind() == reflect.Interface: // a oneof
 			formatFields(text, field.Elem().Elem(), separator)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -159,14 +160,14 @@ func (g *generator) nextPage() {
 	if g.page == nil {
 		g.page = &pb.RangeRequest{Key: []byte(listPrefix), RangeEnd: []byte(listEnd), Limit: oneOf[int64](g, 7, 40, 40, 500), KeysOnly: g.oneIn(4)}
 	}
-	page, next := g.get(g.page), *g.page
+	page, next := g.get(g.page), proto.CloneOf(g.page)
 	g.page = nil
 	if page.More && !g.oneIn(8) {
 		next.Key = append(slices.Clone(page.Kvs[len(page.Kvs)-1].Key), 0)
 		if next.Revision == 0 && !g.oneIn(8) {
 			next.Revision = page.Header.Revision
 		}
-		g.page = &next
+		g.page = next
 	}
 }
 

@@ -74,25 +74,19 @@ func normalize(r response) {
 // rangeStream merges the chunks of a RangeStream. Only the last may have more than keys and values.
 func (s *session) rangeStream(r *router, request *pb.RangeRequest) (*pb.RangeResponse, error) {
 	merged := &pb.RangeResponse{}
-	if s.isEmbedded() {
-		return merged, s.call(r, "KV/Range", request, merged)
-	}
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
-	stream, err := r.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, "/etcdserverpb.KV/RangeStream", grpc.MaxCallRecvMsgSize(maxResponseBytes))
-	if err == nil {
-		err = stream.SendMsg(request)
-	}
+	stream, err := pb.NewKVClient(r.conn).RangeStream(ctx, request, grpc.MaxCallRecvMsgSize(maxResponseBytes))
 	for err == nil {
-		var chunk pb.ResponseOp // has the encoding of a RangeStreamResponse, which etcd 3.6 lacks
-		if err = stream.RecvMsg(&chunk); err != nil {
+		var chunk *pb.RangeStreamResponse
+		if chunk, err = stream.Recv(); err != nil {
 			break
 		}
 		if merged.Header != nil || merged.Count != 0 || merged.More {
 			return nil, errors.New("a chunk follows the one with the header or count")
 		}
-		kvs := append(merged.Kvs, chunk.GetResponseRange().GetKvs()...)
-		merged = cmp.Or(chunk.GetResponseRange(), &pb.RangeResponse{})
+		kvs := append(merged.Kvs, chunk.GetRangeResponse().GetKvs()...)
+		merged = cmp.Or(chunk.GetRangeResponse(), &pb.RangeResponse{})
 		merged.Kvs = kvs
 	}
 	if errors.Is(err, io.EOF) {

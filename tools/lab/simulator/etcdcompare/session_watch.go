@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -159,7 +160,7 @@ func (w *watchStream) handle(r *pb.WatchResponse) error {
 		return errors.New("unexpected response")
 	case r.Fragment && !watch.mayFragment:
 		return errors.New("the watch has not asked for fragments")
-	case watch.mayFragment && len(r.Events) > 1 && r.Size() > maxFragmentBytes:
+	case watch.mayFragment && len(r.Events) > 1 && proto.Size(r) > maxFragmentBytes:
 		return errors.New("the response is not divided into fragments")
 	}
 	for _, event := range r.Events {
