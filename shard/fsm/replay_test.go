@@ -10,8 +10,6 @@ import (
 	"os"
 	"testing"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
@@ -20,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Nothing proposes entries below the floor, yet a replica may still have to apply them, and must then store the same
@@ -156,7 +155,7 @@ func (r *replica) apply(data []byte) (outcomes []byte, digest uint32) {
 		proposals = append(proposals, new(fsm.Proposal))
 	}
 	run := fsm.Run{Bound: []fsm.Bound{{Index: index, Proposals: proposals}}}
-	run.Entries = []raftpb.Entry{{Index: index, Term: 1, Data: data}}
+	run.Entries = raftmsg.Entries{{Index: index, Term: 1, Data: data}}.Raft()
 	check(r.t, r.machine.Apply(&run))
 	r.commit(r.machine.Flush)
 	r.machine.Committed()
