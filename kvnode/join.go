@@ -44,7 +44,7 @@ func (n *Node) join(ctx context.Context) error {
 	if err := n.readiness.markFilling(); err != nil {
 		return err
 	}
-	if err := n.checkLogPlace(ctx); err != nil {
+	if err := n.preflight(ctx); err != nil {
 		return err
 	}
 	if err := n.register(ctx); err != nil {
@@ -223,6 +223,7 @@ func (n *Node) openTransport() error {
 		// n.store is still nil here. That is safe, because the transport calls this function only for handshakes,
 		// which begin after n.store is set.
 		ClusterLevel: func() level.Level { return n.store.ClusterLevel() },
+		Exit:         n.fail,
 		Host:         host{n}, Known: known, Credentials: creds, Dial: n.config.Dial, Log: n.config.Log, Metrics: n.config.Metrics,
 	})
 	return err

@@ -37,14 +37,17 @@ func (n *Node) openEngineWhenRoom(ctx context.Context) error {
 	}
 }
 
-// checkLogPlace fails if the directory for the Raft log is unsuitable. It runs before a new store registers, so that
-// the cluster keeps no record of a store that cannot start.
-func (n *Node) checkLogPlace(ctx context.Context) error {
+// preflight fails if the cluster is too old, or the directory for the Raft log is unsuitable. It runs before a new store
+// registers, so that the cluster keeps no record of a store that cannot start.
+func (n *Node) preflight(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
 	status, err := n.pd.ClusterStatus(ctx)
 	if err != nil {
-		return nil // openSegments checks the directory later anyway
+		return nil // Both are checked again later, by the heartbeats and by openSegments.
+	}
+	if err := checkStatusLevel(status); err != nil {
+		return err
 	}
 	places := logPlaces{config: &n.config, cluster: ident.ClusterID(status.Cluster), mayHaveMoved: status.Durability != nil}
 	return places.check(cmp.Or(status.Durability.GetAssigned(), status.GetSettings().GetDurability()).LogOnDisk())

@@ -122,6 +122,10 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 		r.node.config.Log.Warn("ignoring instructions from a former leader of the placement driver", "term", o.Term)
 		return
 	}
+	if err := checkResponseLevel(o, r.node.hasReplicas); err != nil {
+		r.node.fail(err)
+		return
+	}
 	r.node.store.NoteClusterLevel(level.Of(o.Level))
 	r.node.readiness.observe(o.Readiness, time.Now())
 	r.node.store.SetTxnSync(!o.TxnSyncOff)

@@ -91,11 +91,11 @@ func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 // acknowledgedIndex returns the log index up to which writes may have been acknowledged to clients (R64). A leader
 // uses its applied index. A follower uses the last synced index that the leader has sent it.
 //
-// Leaders send their synced index only once the shard has been upgraded to level.Repair. Before that upgrade, a
-// follower also uses its applied index.
+// Below the floor, the leaders may have sent none. A follower then also uses its applied index, which errs toward
+// keeping the copy.
 func (l *Records) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uint64, error) {
 	followed := state.LastLeader.Term == state.Applied.Term && state.LastLeader.Leader.Store() != ident.PeerID(row.Peer).Store()
-	if !followed || state.Level < level.Repair {
+	if !followed || state.Level < level.Oldest {
 		return state.Applied.Index, nil
 	}
 	record := &localpb.Acknowledged{}

@@ -63,7 +63,7 @@ func newReaderRig(t *testing.T, dead deadData) *readerRig {
 	}
 	x.runUntilIdle()
 	for _, r := range x.Report() {
-		formation := &metapb.Formation{Generation: 1, Members: []*metapb.Peer{{Id: r.Peer, Store: 1}}}
+		formation := &metapb.Formation{Generation: 1, Level: uint32(level.Oldest), Members: []*metapb.Peer{{Id: r.Peer, Store: 1}}}
 		x.Execute(&pdpb.Order{Shard: &metapb.Shard{Id: r.Shard, Version: 1, Generation: 1, Formation: formation}, Step: &pdpb.Order_Form{}})
 	}
 	x.NoteClusterLevel(level.Newest)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -386,7 +385,7 @@ func (e *applied) handle(w *worker) {
 	if e.garbage {
 		e.replica.upkeep.NoteGarbage()
 	}
-	e.replica.upkeep.NoteCounters(!e.counted && e.state.Level >= level.Counters)
+	e.replica.upkeep.NoteCounters(!e.counted)
 	e.replica.cuts.NoteApplied()
 	w.txns.countParts(e.replica)
 	w.submitBacklog()

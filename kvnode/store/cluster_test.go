@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
@@ -52,6 +53,7 @@ type cluster struct {
 	// What a test may change before it starts a store.
 	osBoot string
 	disk   bool
+	level  level.Level // at which the shards begin
 	config func(*Config)
 
 	fileBytes, budgetBytes int64
@@ -83,7 +85,7 @@ func newClusterThatKeeps(t testing.TB, shards int, retain int64) *cluster {
 func newClusterWith(t testing.TB, shards int, change func(*cluster)) *cluster {
 	c := &cluster{
 		t: t, dir: t.TempDir(), shards: shards, osBoot: "boot", workers: 2, config: func(*Config) {}, fileBytes: 1 << 20, budgetBytes: 32 << 20,
-		stores: map[ident.StoreID]*Store{}, parts: map[ident.StoreID]*parts{},
+		stores: map[ident.StoreID]*Store{}, parts: map[ident.StoreID]*parts{}, level: level.Oldest,
 	}
 	if change != nil {
 		change(c)
@@ -234,7 +236,7 @@ func (c *cluster) form() {
 func (c *cluster) instructForm(shard uint64, members []*metapb.Peer) {
 	for _, s := range c.stores {
 		s.Execute(&pdpb.Order{Step: &pdpb.Order_Form{}, Shard: &metapb.Shard{
-			Id: shard, Version: 1, Generation: 1, Formation: &metapb.Formation{Generation: 1, Members: members},
+			Id: shard, Version: 1, Generation: 1, Formation: &metapb.Formation{Generation: 1, Members: members, Level: uint32(c.level)},
 		}})
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -18,20 +17,12 @@ func expireFirstField(key string) *kvpb.Request {
 }
 
 func newExpiringFieldsRig(t *testing.T) *txnRig {
-	x := newCollectionRig(t)
-	x.wantRefusal(x.send(expireFirstField("h")), kvpb.Reason_REASON_UNIMPLEMENTED, "feature level 8")
-	x.NoteClusterLevel(level.FieldExpiry)
-	x.pass(time.Second)
+	x := newTxnRig(t)
 	for key, fields := range map[string]int{"h": 100, "one": 1} {
 		x.must(fillCall(key, fields, "a"))
 		x.must(expireFirstField(key))
 	}
 	return x
-}
-
-func TestALargeMemberIsRefusedWithTheLevelThatItNeeds(t *testing.T) {
-	x, op := newCollectionRig(t), collection.Op{Code: collection.SAdd, Args: [][]byte{make([]byte, 70_000)}}
-	x.wantRefusal(x.send(write.OpWrite([]byte("s"), collection.AppendOp(nil, &op), 0)), kvpb.Reason_REASON_UNIMPLEMENTED, "feature level 12")
 }
 
 // C29. The clock moves without a tick, so the leader has not reaped yet.

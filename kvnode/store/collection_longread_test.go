@@ -106,7 +106,7 @@ func TestLongSearchesWaitOnlyForEachOther(t *testing.T) {
 
 func TestALongReadThatOutlastsTheLeaseRunsOnce(t *testing.T) {
 	now, runs := shard.Instant(1), 0
-	x := newCollectionRig(t, func(c *Config) { c.Leases, c.Boottime = true, func() shard.Instant { return now } })
+	x := newTxnRig(t, func(c *Config) { c.Leases, c.Boottime = true, func() shard.Instant { return now } })
 	x.must(opCall("c", collection.RPush, "a"))
 	x.must(getCall("k")) // its round starts the lease
 	x.handle().view = iteratedView{x.handle().view, func() {

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -14,9 +13,7 @@ import (
 // newPrunedRig has the sorted set z with the members 3000 to 5999, whose stale names are pruned as soon as a reader has
 // got one node.
 func newPrunedRig(t *testing.T) (x *txnRig, head []byte, nameLeaf uint64) {
-	x = newRigBelowLevel(t)
-	x.NoteClusterLevel(level.Pruning)
-	x.pass(time.Second)
+	x = newTxnRig(t)
 	add := collection.Op{Code: collection.ZAdd}
 	for i := range 6000 {
 		add.Ints, add.Args = append(add.Ints, collection.FromFloat(float64(i))), append(add.Args, fmt.Append(nil, i))

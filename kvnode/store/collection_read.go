@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
@@ -33,9 +32,6 @@ func (r *Request) readsCollection() bool {
 // checkOp refuses an op that is not allowed in a read request. Only a FetchNodes request may carry an op that writes.
 // The store discards that op's writes, and runs it only to learn which parts of the collection the router needs.
 func (h *replicaHandle) checkOp(encoded []byte, mayWrite bool) *kvpb.ErrorDetail {
-	if h.level.load() < level.Collections {
-		return h.ifLeading(aboveLevel(h, level.Collections))
-	}
 	if len(encoded) > 0 && !mayWrite && collection.CodeOf(encoded).Writes() {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard, "%v writes, so it cannot be part of a get", collection.CodeOf(encoded))
 	}
@@ -110,7 +106,7 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (wo
 	if err != nil {
 		return 0, malformedOp{err}
 	}
-	k.short = r.pin == nil && r.replica.level.load() >= level.Large
+	k.short = r.pin == nil
 	result, err := k.run(&op, encoded, k, r.at.leader)
 	if err != nil {
 		return 0, err

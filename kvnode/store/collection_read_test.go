@@ -17,13 +17,6 @@ import (
 
 const reasonInvalid = kvpb.Reason_REASON_INVALID_ARGUMENT
 
-func newCollectionRig(t *testing.T, changes ...func(*Config)) *txnRig {
-	x := newRigBelowLevel(t, changes...)
-	x.NoteClusterLevel(level.Collections)
-	x.pass(time.Second)
-	return x
-}
-
 func encodeOp(code collection.Code, args ...string) []byte {
 	op := collection.Op{Code: code}
 	for _, arg := range args {
@@ -78,7 +71,7 @@ func letters(v collection.Value) string {
 }
 
 func TestAnOpThatReadsTakesNoLogEntry(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("small", 3, "a"))
 	written := x.must(fillCall("large", 1000, "b")).GetGeneric().Version
 	applied := x.handle().appliedIndex.Load()
@@ -96,7 +89,7 @@ func TestAnOpThatReadsTakesNoLogEntry(t *testing.T) {
 }
 
 func TestALongOpLetsTheGetsOfItsBatchPass(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 1000, "a"))
 	long, get := x.submit(opCall("h", collection.HVals)), x.submit(getCall("k"))
 	for x.driver.Work(0) {
@@ -148,7 +141,7 @@ func TestAReadThatWritesOvertakeSeesOneVersion(t *testing.T) {
 		"c100": {fillCall("h", 100, "b"), fillCall("h", 100, "c")}, // the third run has an iterator
 		"0":    {deleteCall("h")},
 	} {
-		x := newCollectionRig(t)
+		x := newTxnRig(t)
 		x.must(fillCall("h", 100, "a"))
 		x.overtake(writes...)
 		if got := letters(replyIn(t, x.must(opCall("h", collection.HVals)))); got != want {
@@ -158,7 +151,7 @@ func TestAReadThatWritesOvertakeSeesOneVersion(t *testing.T) {
 }
 
 func TestAMissingNodeIsAFaultOfThatReadAlone(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	id := x.must(fillCall("h", 100, "a")).GetGeneric().Version
 	number := x.must(fetchNodesCall("h", 0, encodeOp(collection.HVals), 0)).GetFetchNodes().Nodes[0].Number
 	b, node := x.engine().NewBatch(), keys.NodeKey(partition.Of([]byte("h")), id, number)
@@ -174,7 +167,7 @@ func TestAMissingNodeIsAFaultOfThatReadAlone(t *testing.T) {
 }
 
 func TestReadsOfACollectionWaitForItsLock(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 100, "a"))
 	a := x.attempt(1)
 	x.must(prepareCall(a, &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{write.ToTxn(fillCall("h", 100, "b"))}}))
@@ -186,7 +179,7 @@ func TestReadsOfACollectionWaitForItsLock(t *testing.T) {
 }
 
 func TestAnOpOnAnExpiredCollectionFindsNothing(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 100, "a"))
 	expire := &kvpb.ExpireRequest{Key: []byte("h"), Expiry: &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 10}}}
 	x.must(&kvpb.Request{Call: &kvpb.Request_Expire{Expire: expire}})
@@ -199,7 +192,7 @@ func TestAnOpOnAnExpiredCollectionFindsNothing(t *testing.T) {
 }
 
 func TestAPinKeepsACollectionThatIsReclaimed(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 100, "a"))
 	index := x.cut(7)
 	x.must(deleteCall("h"))
@@ -216,7 +209,7 @@ func TestAPinKeepsACollectionThatIsReclaimed(t *testing.T) {
 }
 
 func TestAFetchReturnsRepliesWithTheStampsOfTheirHeads(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(putCall("s", "text"))
 	version := x.must(fillCall("h", 100, "a")).GetGeneric().Version
 	call := fetchCall("s", "h", "h", "h", "s")
@@ -239,11 +232,11 @@ func TestAFetchReturnsRepliesWithTheStampsOfTheirHeads(t *testing.T) {
 }
 
 func TestFetchNodesContinuesAtTheNodeThatTheRouterLacks(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 1000, "a"))
 	scan := encodeOp(collection.HVals)
 	all := x.must(fetchNodesCall("h", 0, scan, 0)).GetFetchNodes()
-	if all.Head.Level != uint32(level.Collections) || all.Head.NowMs != x.nowMs || len(all.Head.Value) == 0 || len(all.Nodes) < 50 {
+	if all.Head.Level != uint32(level.Oldest) || all.Head.NowMs != x.nowMs || len(all.Head.Value) == 0 || len(all.Nodes) < 50 {
 		t.Fatalf("got %d nodes and the head %v", len(all.Nodes), all.Head)
 	}
 	rest := x.must(fetchNodesCall("h", all.Nodes[40].Number, scan, 4000)).GetFetchNodes().Nodes
@@ -265,7 +258,7 @@ func TestFetchNodesContinuesAtTheNodeThatTheRouterLacks(t *testing.T) {
 }
 
 func TestFetchedNodesBelongToTheirHead(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 100, "a"))
 	x.overtake(fillCall("h", 100, "b"))
 	got := x.must(fetchNodesCall("h", 0, encodeOp(collection.HVals), 0)).GetFetchNodes()
@@ -275,7 +268,7 @@ func TestFetchedNodesBelongToTheirHead(t *testing.T) {
 }
 
 func TestNoGetOrScanShowsACollectionAsAString(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 3, "a"))
 	index := x.cut(7)
 	for _, call := range []*kvpb.Request{getCall("h"), pageCall("", ""), pinPageCall(7, index)} {
@@ -299,24 +292,18 @@ func TestNoGetOrScanShowsACollectionAsAString(t *testing.T) {
 }
 
 func TestAReplyIsNotBuiltOnlyToTellItsLength(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 100, "a"))
 	call := opCall("h", collection.HVals)
-	call.LongestValue = 1000 // as a router of an older release asks
+	call.LongestValue = 1000
 	if got := letters(replyIn(t, x.must(call))); got != "a100" {
 		t.Errorf("got %s", got)
 	}
 }
 
 func TestReadsOfCollectionsAreValidated(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.wantRefusal(x.send(write.OpRead([]byte("h"), encodeOp(collection.HSet, "a", "b"))), reasonInvalid, "writes")
 	x.wantRefusal(x.send(write.OpRead([]byte("h"), []byte{255, 255})), reasonInvalid, "not valid")
 	x.wantRefusal(x.send(fetchNodesCall("", 1, nil, 0)), reasonInvalid, "key")
-	below := newTxnRig(t)
-	withOps := fetchCall("h")
-	withOps.GetFetch().Ops = [][]byte{encodeOp(collection.HLen)}
-	for _, call := range []*kvpb.Request{opCall("h", collection.HLen), fillCall("h", 1, "a"), fetchNodesCall("h", 1, nil, 0), waitCall("h", 0), withOps} {
-		below.wantRefusal(below.send(call), kvpb.Reason_REASON_UNIMPLEMENTED, "needs feature level 7")
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -32,7 +31,7 @@ func stored(t testing.TB, view engine.View, prefix keys.Prefix) (n int) {
 }
 
 func TestALeaderReclaimsAllNodesWithinATickAndThenQuiesces(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("stays", 100, "a"))
 	kept := stored(t, x.handle().view, keys.Nodes)
 	for round := range 2 { // the second begins at a quiesced group, behind the first one's records
@@ -53,7 +52,7 @@ func TestALeaderReclaimsAllNodesWithinATickAndThenQuiesces(t *testing.T) {
 }
 
 func TestAtALowDiskCollectionsOnlyShrink(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 100, "a"))
 	x.SetDiskRoom(roomLow)
 	x.wantRefusal(x.send(opCall("h", collection.HSet, "new", "v")), reasonFull, "almost full")
@@ -68,7 +67,7 @@ func TestAtALowDiskCollectionsOnlyShrink(t *testing.T) {
 
 func TestGarbageThatStaysIsAProblem(t *testing.T) {
 	stalled := false
-	x := newCollectionRig(t, func(c *Config) { c.Stalled = func() bool { return stalled } })
+	x := newTxnRig(t, func(c *Config) { c.Stalled = func() bool { return stalled } })
 	x.must(fillCall("h", 8000, "a"))
 	x.must(deleteCall("h"))
 	x.driver.Tick()
@@ -119,9 +118,7 @@ func TestASnapshotCarriesCollectionsWhoseStaleReadsTheFollowerServes(t *testing.
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newClusterWith(t, 1, func(c *cluster) {
 			c.retain = keepLittle
-			c.config = func(config *Config) { config.PeerLevel = func(ident.StoreID) level.Level { return level.Newest } }
 		})
-		c.reachCollections()
 		c.ask(1, fillCall("gone", 500, "a"))
 		away, e := c.leaveBehind()
 		c.ask(1, fillCall("h", 500, "b"))
@@ -145,7 +142,6 @@ func TestASnapshotCarriesCollectionsWhoseStaleReadsTheFollowerServes(t *testing.
 func TestChildrenGetTheCollectionsAndReclaimTheGarbageOfTheirParent(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		x := newSplitter(t, func(*Config) {})
-		x.reachCollections()
 		for i := range 8 {
 			x.ask(1, fillCall(fmt.Sprint("h", i), 100, "a"))
 		}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -33,7 +32,7 @@ func (x *txnRig) wantNoWaits() {
 }
 
 func TestAWaitEndsWithTheNextChangeOfItsKey(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	first, second := x.waits(waitCall("h", 0)), x.waits(waitCall("h", 0))
 	x.must(putCall("other", "v"))
 	x.must(opCall("h", collection.HDel, "absent"))
@@ -58,7 +57,7 @@ func TestAWaitEndsWithTheNextChangeOfItsKey(t *testing.T) {
 }
 
 func TestAWriteRightAfterTheCheckOfAWaitIsNotMissed(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	push, wait := x.submit(fillCall("h", 1, "a")), x.submit(waitCall("h", 0))
 	for x.driver.Work(0) { // the write is committed, and the check is queued
 	}
@@ -76,7 +75,7 @@ type connection struct{ closed bool }
 func (c *connection) Gone() bool { return c.closed }
 
 func TestAWaitEndsWithItsTimeItsCancellationOrItsConnection(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	short, canceled, cancel, left := waitCall("h", 0), waitCall("h", 0), waitCall("h", 0), waitCall("h", 0)
 	short.TimeoutMs = 4000
 	canceled.GetWait().Id = 5
@@ -100,7 +99,7 @@ func TestAWaitEndsWithItsTimeItsCancellationOrItsConnection(t *testing.T) {
 }
 
 func TestWaitsAreBoundedAndKeepNoOtherRequestOut(t *testing.T) {
-	x := newCollectionRig(t, func(c *Config) { c.MaxInFlightBytes = 16 << 10 })
+	x := newTxnRig(t, func(c *Config) { c.MaxInFlightBytes = 16 << 10 })
 	key := strings.Repeat("k", 1000)
 	x.waits(waitCall(key, 0))
 	held := x.waits(waitCall(key, 0))
@@ -114,20 +113,12 @@ func TestWaitsAreBoundedAndKeepNoOtherRequestOut(t *testing.T) {
 }
 
 func TestAWaitLeavesItsGroupQuiesced(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.pass(3 * time.Second)
 	x.waits(waitCall("h", 0))
 	if !x.driver.Quiesced(1) {
 		t.Error("the group is awake")
 	}
-}
-
-// reachCollections returns once shard 1 runs ops.
-func (c *cluster) reachCollections() {
-	for _, s := range c.stores {
-		s.NoteClusterLevel(level.Collections)
-	}
-	c.ask(1, opCall("h", collection.HLen))
 }
 
 // holdWait returns the store that holds a Wait for shard 1, and the channel of its response.
@@ -146,7 +137,6 @@ func (c *cluster) holdWait() (holder ident.StoreID, responses chan *kvpb.Respons
 func TestAWaitEndsWhenItsLeaderIsCutOff(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newSplitter(t, func(*Config) {})
-		c.reachCollections()
 		leader, responses := c.holdWait()
 		c.isolate(leader)
 		if got := <-responses; got.GetError().GetReason() != kvpb.Reason_REASON_NOT_LEADER {

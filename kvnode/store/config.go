@@ -65,7 +65,7 @@ type Config struct {
 	Fault func(error)
 
 	// PeerLevel returns the newest feature level that the given store supports, or zero if that store has not
-	// reported one. If PeerLevel is nil, this store never raises the feature level of a shard.
+	// reported one. If PeerLevel is nil, no store has reported one.
 	PeerLevel func(ident.StoreID) level.Level
 	// Announce sends a list of abandoned transactions to one router, which resolves them (X9). The function must not
 	// block. If Announce is nil, such a transaction is resolved only when a request runs into one of the
@@ -234,6 +234,9 @@ func (c Config) withDefaults() Config {
 	c.QuiesceAfter = cmp.Or(c.QuiesceAfter, quiesceAfter)
 	c.Raft.ElectionTicks = cmp.Or(c.Raft.ElectionTicks, shard.DefaultElectionTicks)
 	c.Raft.Newest = cmp.Or(c.Raft.Newest, level.Newest)
+	if c.PeerLevel == nil {
+		c.PeerLevel = func(ident.StoreID) level.Level { return 0 }
+	}
 	c.SyncEvery = cmp.Or(c.SyncEvery, defaultSyncEvery)
 	c.MaxSyncLag = cmp.Or(c.MaxSyncLag, 2*time.Second)
 	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, 256<<20)

@@ -9,7 +9,7 @@ import (
 )
 
 func TestAResponseReportsTheWorkAndTheBytesBeyondItsRequest(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 5000, "a"))
 	elements := make([]string, 50_000)
 	for i := range elements {
@@ -37,7 +37,7 @@ func TestAResponseReportsTheWorkAndTheBytesBeyondItsRequest(t *testing.T) {
 		{"a search in a script", &kvpb.Request{Call: &kvpb.Request_FetchNodes{FetchNodes: fetch}}, 300, 0},
 		{"a long read", opCall("h", collection.HKeys), 350, 0},
 		{"a string that is padded", setRange(), 200, 4_000_000},
-		{"a string that is rewritten", setRange(), 200, 0},
+		{"an edit of one chunk", setRange(), 0, 0},
 	} {
 		got := x.must(c.call)
 		if kib := got.Work >> 10; kib < c.workKiB || kib > 2*c.workKiB || got.CreatedBytes != c.created {

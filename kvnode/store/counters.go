@@ -4,22 +4,18 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// checkCounters refuses a request for the key and byte counts of namespaces, if the request is invalid or the shard's
-// feature level is too low.
+// checkCounters refuses an invalid request for the key and byte counts of namespaces.
 func (h *replicaHandle) checkCounters(ask *kvpb.CountersRequest) *kvpb.ErrorDetail {
 	isNoPrefix := func(namespace []byte) bool {
 		prefix, rest, _ := keyspace.CutNamespace(namespace)
 		return len(prefix) == 0 || len(rest) > 0
 	}
 	switch {
-	case h.level.load() < level.Counters:
-		return h.ifLeading(aboveLevel(h, level.Counters))
 	case len(ask.Namespaces) > command.MaxCountedNamespaces || slices.ContainsFunc(ask.Namespaces, isNoPrefix):
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard, "a read of counters takes the prefixes of up to %d namespaces", command.MaxCountedNamespaces)
 	case len(ask.Caches) > len(ask.Namespaces) || slices.ContainsFunc(ask.Caches, func(i uint32) bool { return uint64(i) >= uint64(len(ask.Namespaces)) }):

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -40,7 +39,6 @@ func describeSums(t *testing.T, r *kvpb.Response) string {
 func TestMergedCountersAreTheSumsOverTheShardsThatCanAnswer(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		x := newScanRig(t)
-		x.raiseToCounters()
 		x.pass(time.Second)
 		for shard := range 3 {
 			for _, name := range []string{"a", "b", "c", "wide"} {
@@ -66,7 +64,6 @@ func TestMergedCountersAreTheSumsOverTheShardsThatCanAnswer(t *testing.T) {
 func TestMergedCountersKeepACacheTracked(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		x := newScanRig(t)
-		x.raiseToCounters()
 		call := mergedCountersCall([]string{shopPrefix, spreadPrefix}, 2)
 		call.GetCounters().Caches = []uint32{2}
 		x.wantRefusal(x.send(call), kvpb.Reason_REASON_INVALID_ARGUMENT, "caches")
@@ -82,11 +79,7 @@ func TestMergedCountersKeepACacheTracked(t *testing.T) {
 func TestMergedCountersWakeNoGroupAndNeedAMajority(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, leader := withOneLeader(t, func(c *cluster) {
-			c.config = func(config *Config) { config.PeerLevel = func(ident.StoreID) level.Level { return level.Newest } }
 		})
-		for _, s := range c.stores {
-			s.NoteClusterLevel(level.Counters)
-		}
 		count := func(id ident.StoreID) (led []uint64, got *kvpb.CountersResponse) {
 			if led = c.ledBy(id); len(led) == 0 {
 				return nil, nil

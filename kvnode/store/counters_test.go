@@ -21,18 +21,18 @@ func countersCall(prefixes ...string) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Counters{Counters: ask}}
 }
 
-func (x *txnRig) raiseToCounters() {
-	x.NoteClusterLevel(level.Counters)
-	x.pass(time.Second + 2*x.config.TickEvery)
+// newRigWithUncountedKeys has just risen from a level without counters, with 40 keys.
+func newRigWithUncountedKeys(t *testing.T, change func(*Config)) *txnRig {
+	x := newRigAt(t, level.First, 1, change)
+	for i := range 40 {
+		x.logBelowFloor(putCall(fmt.Sprint(shopPrefix, "3:", 10+i), "value"))
+	}
+	x.rise()
+	return x
 }
 
 func TestALeaderCountsOlderKeysOneStepInEachTick(t *testing.T) {
-	x := newTxnRig(t, func(c *Config) { c.CountStepBytes = 1 })
-	for i := range 40 {
-		x.must(putCall(fmt.Sprint(shopPrefix, "3:", 10+i), "value"))
-	}
-	x.wantRefusal(x.send(countersCall(shopPrefix)), kvpb.Reason_REASON_UNIMPLEMENTED, "needs feature level 9")
-	x.raiseToCounters()
+	x := newRigWithUncountedKeys(t, func(c *Config) { c.CountStepBytes = 1 })
 	if x.must(countersCall(shopPrefix)).GetCounters().Complete {
 		t.Fatal("40 steps have taken less than 40 ticks")
 	}
@@ -80,11 +80,7 @@ func (v badBlockView) Iterate(lower, upper []byte) (engine.Iterator, error) {
 // A Count that meets the damage stays in the log, and no later entry could ever be applied.
 func TestADamagedOnlyCopyIsNotCountedAndKeepsServing(t *testing.T) {
 	damaged := false
-	x := newTxnRig(t, func(c *Config) { c.Engine = badBlockEngine{c.Engine, &damaged}; c.CountStepBytes = 1 })
-	for i := range 40 {
-		x.must(putCall(fmt.Sprint(shopPrefix, "3:", 10+i), "value"))
-	}
-	x.raiseToCounters()
+	x := newRigWithUncountedKeys(t, func(c *Config) { c.Engine = badBlockEngine{c.Engine, &damaged}; c.CountStepBytes = 1 })
 	damaged = true
 	x.noteDamagedSpace(x.handle().view.Space(), engine.ErrDamaged)
 	for range 5 {

@@ -84,6 +84,7 @@
 //	a snapshot's chunks and timeouts                see package kvnode/snapshot
 //	idle time before quiescing; whether it is safe  quiesce.go; shard/quiesce.go
 //	the agreed time and clock skew; resets          clocks*.go; time_reset.go
+//	what a shard below the floor refuses            floor.go
 //	the history ID in entries                       history_id.go
 //	which replicas may lead                         eligibility.go
 //	the rules of votes; of early elections          shard/votes.go; shard/failover.go

@@ -6,7 +6,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/lru"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -116,9 +115,6 @@ func (we *workerEviction) now() uint64 { return lru.Time(we.store.config.Raft.El
 func checkEvict(h *replicaHandle, ask *kvpb.EvictRequest) *kvpb.ErrorDetail {
 	if prefix, rest, _ := keyspace.CutNamespace(ask.GetPrefix()); len(prefix) == 0 || len(rest) > 0 {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard, "%.80q is not the prefix of a namespace", ask.GetPrefix())
-	}
-	if h.level.load() < level.Eviction {
-		return h.ifLeading(aboveLevel(h, level.Eviction))
 	}
 	return h.raft.CheckLeading()
 }

@@ -38,7 +38,6 @@ func (x *txnRig) handOver() raftmsg.Message {
 // newSuccessor has the keys of a cache but has seen no use of them, until it gets the message.
 func newSuccessor(t *testing.T, m raftmsg.Message, names ...string) *txnRig {
 	x := newTxnRig(t)
-	x.raiseToCounters()
 	for _, name := range names {
 		x.must(putCall(inCache(name), "value"))
 	}

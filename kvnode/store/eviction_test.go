@@ -32,7 +32,6 @@ func evictCall(keys int) *kvpb.Request {
 // newCacheRig has a cache with these keys, the oldest first.
 func newCacheRig(t *testing.T, names ...string) *txnRig {
 	x := newTxnRig(t)
-	x.raiseToCounters()
 	x.EvictionFence.SetRevision(cacheRevision)
 	x.must(evictCall(-1))
 	for _, name := range names {
@@ -222,7 +221,6 @@ func TestOnlyARouterWithTheCurrentPolicyEvicts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := newTxnRig(t)
-			x.raiseToCounters()
 			x.must(putCall(inCache("a"), "value"))
 			for _, revision := range c.told {
 				x.EvictionFence.SetRevision(revision)

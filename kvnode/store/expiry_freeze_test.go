@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -32,11 +31,6 @@ func (x *txnRig) freeze(id uint64, key string, step kvpb.FreezeStep) (inForce bo
 	return x.must(freezeCall(id, key, step)).GetSetFreeze().InForce
 }
 
-func (x *txnRig) raiseToFreezes() {
-	x.NoteClusterLevel(level.Freezes)
-	x.pass(2 * time.Second)
-}
-
 func (x *txnRig) wantFrozen(call *kvpb.Request) {
 	x.t.Helper()
 	x.wantRefusal(x.send(call), kvpb.Reason_REASON_BUSY, "holds back the expiry")
@@ -45,8 +39,7 @@ func (x *txnRig) wantFrozen(call *kvpb.Request) {
 // newFrozenRig has frozen the root a second ago. The key "k" and a field of "h" are overdue, and "gone" has expired before.
 // The result is the version of "k".
 func newFrozenRig(t *testing.T) (*txnRig, uint64) {
-	x := newCollectionRig(t)
-	x.raiseToFreezes()
+	x := newTxnRig(t)
 	x.must(fillCall("h", 100, "a"))
 	x.must(expireFirstField("h"))
 	x.must(putFor("gone", "v", 1))
@@ -155,8 +148,7 @@ func TestAPartKeepsItsFrozenTimeAndHoldsBackTheExpiryItself(t *testing.T) {
 }
 
 func TestAFreezeBringsBackNoKeyOfAnotherNamespace(t *testing.T) {
-	x := newCollectionRig(t)
-	x.raiseToFreezes()
+	x := newTxnRig(t)
 	version := x.must(putFor(inCache("k"), "v", 500)).GetPut().Version
 	x.freeze(ownFreeze, "k", beginFreeze)
 	x.nowMs += 500 // without a tick, so the key is not reaped
@@ -176,7 +168,6 @@ func TestAFrozenCommitShortensNoTTLThatBeganLater(t *testing.T) {
 
 func TestAFreezeStopsRemovalsThatWereUnderWay(t *testing.T) {
 	x := newCacheRig(t, "a", "b")
-	x.raiseToFreezes()
 	x.must(fillCall(inCache("h"), 100, "a"))
 	x.must(expireFirstField(inCache("h")))
 	x.freeze(ownFreeze, inCache("a"), beginFreeze)
@@ -194,10 +185,4 @@ func TestAFreezeStopsRemovalsThatWereUnderWay(t *testing.T) {
 	x.freeze(ownFreeze, inCache("a"), endFreeze)
 	x.must(evictCall(0))
 	x.wantKeys()
-}
-
-func TestAShardBelowTheLevelRefusesAFreezeAndIgnoresItsID(t *testing.T) {
-	x := newCollectionRig(t)
-	x.wantRefusal(x.send(freezeCall(ownFreeze, "k", beginFreeze)), kvpb.Reason_REASON_UNIMPLEMENTED, "feature level 15")
-	x.must(frozen(asTxn(puts("k"))))
 }

@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -146,14 +144,7 @@ func TestAParkedPageIsAnsweredBeforeItsPositionIsTrimmed(t *testing.T) {
 // F31.
 func TestThePresentPositionWakesNoGroupAndNeedsAMajority(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		c := newClusterWith(t, 1, func(c *cluster) {
-			c.config = func(config *Config) {
-				config.PeerLevel = func(ident.StoreID) level.Level { return level.Newest }
-			}
-		})
-		for _, s := range c.stores {
-			s.NoteClusterLevel(level.Watch)
-		}
+		c := newCluster(t, 1)
 		c.askPage(nil, kvpb.Reason_REASON_HISTORY_GONE)
 		written := c.ask(1, putCall("k", strings.Repeat("v", 10))).GetPut().Version
 		c.eventually("all replicas quiesce", func() bool { return c.quiescedCount() == 3 })

@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -24,28 +22,10 @@ func (c *cluster) askPage(after *kvpb.FeedPosition, reason kvpb.Reason) (respons
 	return response
 }
 
-func TestAPageBelowTheLevelOfWatchesIsRefusedWithTheRemedy(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		response := newCluster(t, 1).askPage(nil, kvpb.Reason_REASON_UNIMPLEMENTED)
-		for _, part := range []string{"needs feature level 5", "miructl cluster level"} {
-			if !strings.Contains(response.GetError().GetMessage(), part) {
-				t.Errorf("%v lacks %q", response, part)
-			}
-		}
-	})
-}
-
 func TestAPositionOfAFutureGenerationIsGone(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		const gone = kvpb.Reason_REASON_HISTORY_GONE
-		c := newClusterWith(t, 1, func(c *cluster) {
-			c.config = func(config *Config) {
-				config.PeerLevel = func(ident.StoreID) level.Level { return level.Newest }
-			}
-		})
-		for _, s := range c.stores {
-			s.NoteClusterLevel(level.Watch)
-		}
+		c := newCluster(t, 1)
 		now := c.askPage(nil, gone).GetFeedPage().GetReached()
 		if response := c.askPage(now, gone); response.GetError() != nil {
 			t.Fatalf("at the present position: %v", response)

@@ -5,23 +5,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
 // F23 to F25.
-func TestAShardKeepsValuesFromItsLevelOnAndOnlyForAWhile(t *testing.T) {
+func TestAShardKeepsValuesOnlyForAWhile(t *testing.T) {
 	x := newTxnRig(t, func(c *Config) { c.FeedRetain = 2 * time.Second })
 	ask := func(r *kvpb.FeedPageRequest) *kvpb.FeedPageResponse {
 		t.Helper()
 		return x.must(&kvpb.Request{Call: &kvpb.Request_FeedPage{FeedPage: r}}).GetFeedPage()
 	}
-	if ask(&kvpb.FeedPageRequest{KeepValues: true}).MarksCommits {
-		t.Error("the shard claims to mark commits below their level")
-	}
-	x.NoteClusterLevel(level.WholeCommits)
-	x.pass(time.Second)
 	now := ask(&kvpb.FeedPageRequest{KeepValues: true})
 	value := strings.Repeat("v", 2<<20)
 	x.must(putCall("k", value))

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 )
@@ -40,9 +39,6 @@ func TestAClosedGateRefusesEveryReadExceptThoseOfPins(t *testing.T) {
 
 func TestADurableGateIsAnsweredOnlyAfterASync(t *testing.T) {
 	x := newTxnRig(t, func(c *Config) { c.Sync = SyncNever })
-	x.wantRefusal(x.send(closeCall(true)), kvpb.Reason_REASON_UNIMPLEMENTED, "feature level 13")
-	x.NoteClusterLevel(level.Spread)
-	x.pass(2 * time.Second)
 	x.driver.SyncIfRequested()
 	p := x.send(closeCall(true))
 	x.pass(time.Second)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"cmp"
 	"math"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -55,7 +54,7 @@ func (h *replicaHandle) checkRead(r *Request) *kvpb.ErrorDetail {
 		return h.checkCounters(counters)
 	}
 	if wait := r.Call.GetWait(); wait != nil {
-		return cmp.Or(h.checkOp(nil, false), h.checkHash(wait.Key))
+		return h.checkHash(wait.Key)
 	}
 	if get := r.Call.GetGet(); h.row.Parent != 0 && get != nil {
 		return h.checkHash(get.Key)

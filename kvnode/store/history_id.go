@@ -3,8 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"hash/crc32"
-
-	"github.com/miruvor/miruvor/internal/level"
 )
 
 // historyID is the number with which a store marks the entries that it proposes (F28). No copy of the store may repeat
@@ -37,9 +35,10 @@ func (s *Store) currentHistoryID() uint32 {
 	}
 }
 
-// historyIDOf implements shard.Config.HistoryID for a replica.
+// historyIDOf implements shard.Config.HistoryID for a replica. Below the floor, a history ID could give an entry a format
+// above the level of its shard, which the former release might not read.
 func (s *Store) historyIDOf(h *replicaHandle) uint32 {
-	if h.level.load() < level.Ancestry {
+	if h.belowFloor() {
 		return 0
 	}
 	return s.currentHistoryID()

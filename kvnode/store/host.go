@@ -52,7 +52,7 @@ func (w *worker) joinServices() {
 	w.upkeep = upkeep.NewRunner(upkeep.Config{
 		Replicas: eachReplica(w, func(h *replicaHandle) *upkeep.Replica { return h.upkeep }),
 		Workers:  s.config.Workers, Elapsed: s.config.Raft.Elapsed, TargetLevel: w.targetLevel,
-		CountStepBytes: int64(s.config.CountStepBytes), Reclaimed: s.metrics.collections.reclaimed,
+		CountStepBytes: int64(s.config.CountStepBytes), Reclaimed: s.metrics.collections.reclaimed, Log: s.log,
 	})
 }
 
@@ -89,6 +89,8 @@ type replicaHost struct {
 func (rh *replicaHost) runs() bool { return rh.worker.replicas[rh.replica.shard] == rh.replica }
 
 func (rh *replicaHost) Leads() bool { return rh.replica.raft.Leads() && rh.runs() }
+
+func (rh *replicaHost) Serves() bool { return rh.Leads() && !rh.replica.belowFloor() }
 
 func (rh *replicaHost) Now() uint64 { return rh.replica.raft.Now() }
 

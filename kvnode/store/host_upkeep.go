@@ -62,14 +62,10 @@ func (t upkeepSearch) execute(a *applier) bool {
 // way the store learns of an upgrade even without the placement driver.
 func (w *worker) targetLevel() level.Level {
 	s := w.store
-	if s.config.PeerLevel == nil {
-		return 0
-	}
-	target := min(s.ClusterLevel(), s.config.Raft.Newest)
 	for _, h := range w.byShard {
 		s.NoteClusterLevel(h.level.load())
 	}
-	return target
+	return min(s.ClusterLevel(), s.config.Raft.Newest)
 }
 
 func (s *Store) garbageAge() (age time.Duration) {

@@ -24,7 +24,7 @@ func TestRemovalsKeepUpWithLongPipelines(t *testing.T) {
 			x.submit(deleteCall("h"))
 		},
 	} {
-		x := newCollectionRig(t, func(c *Config) { c.TurnBytes = 4 << 20 })
+		x := newTxnRig(t, func(c *Config) { c.TurnBytes = 4 << 20 })
 		for turn := range turns {
 			write(x, turn)
 			x.nowMs += 50
@@ -41,7 +41,7 @@ func TestRemovalsKeepUpWithLongPipelines(t *testing.T) {
 
 func TestExpiredKeysThatStayAreAProblem(t *testing.T) {
 	stalled := false
-	x := newCollectionRig(t, func(c *Config) { c.Stalled = func() bool { return stalled } })
+	x := newTxnRig(t, func(c *Config) { c.Stalled = func() bool { return stalled } })
 	const written = 4 * fsm.MaxReap
 	for i := range written {
 		x.must(putFor(fmt.Sprint(i), "v", 1))

@@ -83,6 +83,9 @@ func (e instruction) handle(w *worker) {
 }
 
 func (w *worker) execute(h *replicaHandle, instr *pdpb.Order) error {
+	if h.belowFloor() && waitsForFloor(instr) {
+		return fmt.Errorf("the shard is still at feature level %d", h.level.load())
+	}
 	switch step := instr.Step.(type) {
 	case *pdpb.Order_Change:
 		c, err := change(step.Change)

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -33,20 +32,10 @@ func (c *cluster) copyOn(id ident.StoreID) *metapb.CopyState {
 // It returns the third store, and the generation that the two begin without any sign of a loss.
 func aheadOfARecovery(t *testing.T, intactLed bool) (c *cluster, intact ident.StoreID, promised *metapb.Shard) {
 	c = newClusterWith(t, 1, func(c *cluster) {
-		c.config = func(config *Config) {
-			config.Sync = SyncAlways
-			config.PeerLevel = func(ident.StoreID) level.Level { return level.Newest }
-		}
+		c.config = func(config *Config) { config.Sync = SyncAlways }
 	})
 	c.write(5)
-	for _, s := range c.stores {
-		s.NoteClusterLevel(level.Newest)
-	}
-	c.eventually("all are at the newest level", func() bool {
-		return !slices.ContainsFunc([]ident.StoreID{1, 2, 3}, func(id ident.StoreID) bool {
-			return level.Of(c.report(id).Level) < level.Newest
-		})
-	})
+	c.expectEqualSpaces()
 	if intact = c.leader(); !intactLed {
 		intact = intact%3 + 1
 	}

@@ -2,13 +2,12 @@ package store
 
 import (
 	"cmp"
-	"slices"
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
@@ -40,44 +39,18 @@ func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 	if needed := c.Level(); needed > h.level.load() {
 		return aboveLevel(h, needed)
 	}
-	if h.level.load() < level.FieldExpiry && (expiresFields(*c) || slices.ContainsFunc(c.Writes, expiresFields)) {
-		return aboveLevel(h, level.FieldExpiry)
-	}
-	if h.level.load() < level.Large && (needsLargeSets(*c) || slices.ContainsFunc(c.Writes, needsLargeSets)) {
-		return aboveLevel(h, level.Large)
-	}
-	if h.level.load() < level.Bitmaps && (needsBitmaps(*c) || slices.ContainsFunc(c.Writes, needsBitmaps)) {
-		return aboveLevel(h, level.Bitmaps)
-	}
 	return nil
-}
-
-func needsBitmaps(c command.Command) bool {
-	return (c.Kind == command.Collection || c.Kind == command.CollectionRead) && collection.NeedsBitmaps(c.Value)
-}
-
-func needsLargeSets(c command.Command) bool {
-	return c.Kind == command.Collection && collection.NeedsLargeSets(c.Value)
-}
-
-// expiresFields reports whether a command sets the expiry of hash fields. Such a command needs the feature level
-// FieldExpiry.
-//
-// Do not move this check into Command.Level, which also validates log entries during decoding. A leader of an older
-// release may log such a command at a lower level. Decoding would then reject that entry.
-func expiresFields(c command.Command) bool {
-	return (c.Kind == command.Collection || c.Kind == command.CollectionRead) && collection.ExpiresFields(c.Value)
 }
 
 // ifLeading returns the given error on the leader, and NOT_LEADER on other replicas. It is for errors that a lagging
 // follower could report wrongly.
 //
-// For example, a follower may still be at an old feature level. If it reported that, the router would needlessly fall
-// back to an older, non-atomic implementation of the command.
+// For example, a follower may still be at a lower feature level than its leader.
 func (h *replicaHandle) ifLeading(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	return cmp.Or(h.raft.CheckLeading(), d)
 }
 
 func aboveLevel(h *replicaHandle, needed level.Level) *kvpb.ErrorDetail {
-	return refusal.AboveLevel(h.shard, h.level.load(), needed)
+	return refusal.AtLimit(redislimit.Level, h.shard, "the request needs feature level %d, and shard %v is at level %d: %s",
+		needed, h.shard, h.level.load(), level.Remedy)
 }

@@ -8,8 +8,8 @@ func (h *replicaHandle) lossSigns(timeMs uint64) *kvpb.LossSigns {
 	return &kvpb.LossSigns{TimeMs: timeMs, Resets: h.weigh(h.lastReset().FromMs), Recoveries: h.losses()}
 }
 
-// losses changes whenever the shard is recovered with a possible loss. From level.Ancestry on, that is every recovery,
-// because any may be a return to volume snapshots, of whose loss no process knows (F28).
+// losses changes whenever the shard is recovered with a possible loss. That is every recovery, because any may be a
+// return to volume snapshots, of whose loss no process knows (F28).
 func (h *replicaHandle) losses() uint64 {
 	return h.weigh(uint64(h.row.GetFormation().NewestLoss()) + h.recoveries.Load())
 }

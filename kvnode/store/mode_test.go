@@ -2,9 +2,7 @@ package store
 
 import (
 	"testing"
-	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -14,24 +12,9 @@ func modeCall(kind kvpb.ModeKind, epoch uint64) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_SetMode{SetMode: &kvpb.SetModeRequest{Mode: &kvpb.Mode{Kind: kind, Epoch: epoch}}}}
 }
 
-func (x *txnRig) raiseToModes() {
-	x.NoteClusterLevel(level.Modes)
-	x.pass(time.Second)
-}
-
-func TestAShardBelowTheLevelOfModesBecomesNoStandby(t *testing.T) {
-	x := newTxnRig(t)
-	copied := putCall("a", "copied")
-	copied.StandbyEpoch = 1
-	for _, call := range []*kvpb.Request{modeCall(kvpb.ModeKind_MODE_KIND_STANDBY, 1), copied} {
-		x.wantRefusal(x.send(call), kvpb.Reason_REASON_UNIMPLEMENTED, "needs feature level 8")
-	}
-}
-
 func TestAStoreServesReadsAndOnlyTheWritesOfTheStandbysEpoch(t *testing.T) {
 	const readOnly = kvpb.Reason_REASON_READ_ONLY
 	x := newTxnRig(t)
-	x.raiseToModes()
 	copyAt := func(epoch uint64, value string) *kvpb.Request {
 		r := putCall("a", value)
 		r.StandbyEpoch = epoch
@@ -53,7 +36,6 @@ func TestAStoreServesReadsAndOnlyTheWritesOfTheStandbysEpoch(t *testing.T) {
 
 func TestOnlyARouterThatAsksGetsTheSignsOfALoss(t *testing.T) {
 	x := newTxnRig(t)
-	x.raiseToModes()
 	if got := x.must(modeCall(kvpb.ModeKind_MODE_KIND_STANDBY, 1)).GetSetMode(); got.LossSigns != nil {
 		t.Errorf("an older router gets %v", got)
 	}

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
@@ -44,6 +45,10 @@ type singleStore struct {
 }
 
 func newSingleStore(t *testing.T, shards int, budget, retain int64, changes ...func(*Config)) *singleStore {
+	return newSingleStoreAt(t, level.Oldest, shards, budget, retain, changes...)
+}
+
+func newSingleStoreAt(t *testing.T, at level.Level, shards int, budget, retain int64, changes ...func(*Config)) *singleStore {
 	e := mem.New(mem.Options{})
 	local, err := localspace.Open(e, localspace.Start{OSBoot: "boot", Random: rand.Uint64})
 	if err != nil {
@@ -87,7 +92,7 @@ func newSingleStore(t *testing.T, shards int, budget, retain int64, changes ...f
 	for _, r := range s.Report() {
 		s.Execute(&pdpb.Order{Step: &pdpb.Order_Form{}, Shard: &metapb.Shard{
 			Id: r.Shard, Version: 1, Generation: 1,
-			Formation: &metapb.Formation{Generation: 1, Members: []*metapb.Peer{{Id: r.Peer, Store: 1}}},
+			Formation: &metapb.Formation{Generation: 1, Level: uint32(at), Members: []*metapb.Peer{{Id: r.Peer, Store: 1}}},
 		}})
 	}
 	a.runUntilIdle()

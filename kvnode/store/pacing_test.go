@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -78,12 +77,8 @@ func newPacingRig(t *testing.T, slowdowns ...int64) *pacingRig {
 		c.config = func(config *Config) {
 			engines[config.Store] = &slowReads{Engine: config.Engine}
 			config.Engine, config.Sync, config.TickEvery, config.Metrics = engines[config.Store], SyncAlways, 0, prometheus.NewRegistry()
-			config.PeerLevel = func(ident.StoreID) level.Level { return level.Newest }
 		}
 	})
-	for _, s := range x.stores {
-		s.NoteClusterLevel(level.Ranges)
-	}
 	x.ask(1, x.listing())
 	for i := range listedRecords {
 		key := fmt.Sprint(listedPrefix, i)

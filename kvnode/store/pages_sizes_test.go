@@ -8,7 +8,7 @@ import (
 )
 
 func TestAPageHasTheSizesOfStringsAndOfCollectionsWithoutNodes(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("large", 500, "a"))
 	x.must(fillCall("small", 3, "a"))
 	for _, key := range []string{"string", "too far"} {

@@ -54,7 +54,7 @@ func (v viewWithTombstones) Iterate(lower, upper []byte) (engine.Iterator, error
 }
 
 func TestAScanAmongDeletedKeysAdvancesWithEachPageAndMissesNoKey(t *testing.T) {
-	x := newStringRig(t)
+	x := newTxnRig(t)
 	var live []string
 	for gap := range 8 {
 		live = append(live, fmt.Sprint(gap))

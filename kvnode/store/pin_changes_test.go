@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
@@ -19,9 +18,6 @@ func heldDrainCall(cut uint64) *kvpb.Request {
 
 func newDeltaRig(t *testing.T) *txnRig {
 	x := newTxnRig(t, func(c *Config) { c.FeedRetain, c.FeedHold, c.FeedShardBytes = 2*time.Second, 20*time.Second, 32<<10 })
-	x.wantRefusal(x.send(heldDrainCall(1)), kvpb.Reason_REASON_UNIMPLEMENTED, "needs feature level")
-	x.NoteClusterLevel(level.Deltas)
-	x.pass(time.Second)
 	return x
 }
 

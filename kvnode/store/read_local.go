@@ -8,7 +8,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -130,15 +129,11 @@ func (l *LocalRead) admit() bool {
 	switch {
 	case s.faulted.Load(), s.watchdog.Verdict() == watchdog.Hung:
 		return false
-	case h.checkEpoch(r.Call.Target.Epoch) != nil:
+	case h.checkEpoch(r.Call.Target.Epoch) != nil, h.belowFloor():
 		return false
 	case h.status.Load().suspension != suspension{}:
 		return false
 	case r.prepare() != nil, r.isPage():
-		return false
-	case (r.txnRead != nil || r.readsCollection()) && h.level.load() < level.Collections:
-		// The shard's feature level is too low, so leave this read to the worker. checkRead must not run here: to
-		// build its error, it would use Raft state that only the worker may access.
 		return false
 	}
 	return h.checkRead(r) == nil

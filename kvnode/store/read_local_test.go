@@ -22,7 +22,7 @@ type localRig struct{ *txnRig }
 
 func newLocalRig(t *testing.T) *localRig {
 	x := &localRig{}
-	x.txnRig = newRigBelowLevel(t, func(c *Config) {
+	x.txnRig = newTxnRig(t, func(c *Config) {
 		c.Leases, c.Sync = true, SyncAlways
 		c.Boottime = func() shard.Instant {
 			if x.txnRig == nil {

@@ -19,7 +19,7 @@ func TestAReadThatOutlastsItsTermOrItsReplicaShowsNothing(t *testing.T) {
 	for endName, end := range ends {
 		for readName, read := range reads {
 			t.Run(readName+" after "+endName, func(t *testing.T) {
-				x := newCollectionRig(t)
+				x := newTxnRig(t)
 				x.must(fillCall("h", 3, "a"))
 				p := x.submit(read())
 				for x.driver.Work(0) {

@@ -80,21 +80,16 @@ var largestRequests = map[request.Kind][]form{
 	request.TxnForget: {onPrepared(forgetCall)},
 	request.OpenTxns:  {onPrepared(func(*kvpb.TxnAttempt) *kvpb.Request { return openTxnsCall() })},
 	request.Fetch:     {sameOnValue(fetchCall("a", "b")), onList(fetchOpCall("c", wholeList))},
-	request.SetMode: {func(x *replyRig) func(int) *kvpb.Request {
-		x.raiseToModes()
+	request.SetMode: {func(*replyRig) func(int) *kvpb.Request {
 		return func(i int) *kvpb.Request { return modeCall(kvpb.ModeKind_MODE_KIND_READ_WRITE, uint64(i+1)) }
 	}},
-	request.SetGate: {func(x *replyRig) func(int) *kvpb.Request {
-		x.NoteClusterLevel(level.Spread)
-		x.pass(2 * time.Second)
+	request.SetGate: {func(*replyRig) func(int) *kvpb.Request {
 		return func(int) *kvpb.Request { return closeCall(false) }
 	}},
-	request.SetFreeze: {func(x *replyRig) func(int) *kvpb.Request {
-		x.raiseToFreezes()
+	request.SetFreeze: {func(*replyRig) func(int) *kvpb.Request {
 		return func(int) *kvpb.Request { return freezeCall(ownFreeze, "a", beginFreeze) }
 	}},
-	request.Counters: {func(x *replyRig) func(int) *kvpb.Request {
-		x.raiseToCounters()
+	request.Counters: {func(*replyRig) func(int) *kvpb.Request {
 		return func(int) *kvpb.Request {
 			return countersCall(slices.Repeat([]string{shopPrefix}, command.MaxCountedNamespaces)...)
 		}
@@ -103,8 +98,7 @@ var largestRequests = map[request.Kind][]form{
 		x.cut(7)
 		return func(int) *kvpb.Request { return cutCall(7, kvpb.CutStep_CUT_STEP_RENEW) }
 	}},
-	request.Evict: {func(x *replyRig) func(int) *kvpb.Request {
-		x.raiseToCounters()
+	request.Evict: {func(*replyRig) func(int) *kvpb.Request {
 		return func(int) *kvpb.Request { return evictCall(0) }
 	}},
 	request.PinPage: {func(x *replyRig) func(int) *kvpb.Request {

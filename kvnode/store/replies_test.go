@@ -23,7 +23,7 @@ type replyRig struct {
 
 func newReplyRig(t *testing.T) *replyRig {
 	x := &replyRig{sample: func(string) {}}
-	x.txnRig = newCollectionRig(t, func(c *Config) { c.ReplyBytes = 32 << 20 })
+	x.txnRig = newTxnRig(t, func(c *Config) { c.ReplyBytes = 32 << 20 })
 	x.handle().view = sampledView{x.handle().view, x}
 	return x
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func newAlwaysRig(t *testing.T) *txnRig {
-	x := newRigBelowLevel(t, func(c *Config) { c.Sync = SyncAlways })
+	x := newTxnRig(t, func(c *Config) { c.Sync = SyncAlways })
 	x.NoteClusterLevel(level.Newest)
 	x.pass(time.Second)
 	return x

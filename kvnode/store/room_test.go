@@ -58,7 +58,7 @@ func TestAFollowerWithScarceSpaceTakesNoDataButGetsTheDeletions(t *testing.T) {
 }
 
 func TestATTLCanBeSetUntilSpaceIsScarce(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(putCall("k", "v"))
 	x.SetDiskRoom(roomLow)
 	x.must(expireIn("k"))

@@ -140,7 +140,7 @@ func (ws *workerScans) admitShards(r *Request) {
 		h := ws.worker.replicas[one.shard]
 		one.replica = h
 		switch {
-		case h == nil, h.suspended(), ws.worker.logs.stuck, h.row.Generation != one.generation, h.row.Version != one.version:
+		case h == nil, h.belowFloor(), h.suspended(), ws.worker.logs.stuck, h.row.Generation != one.generation, h.row.Version != one.version:
 		case ws.isFresh(h, ask.GetStale()):
 			at := h.time.Load()
 			one.retainView(ask, h.withFreezes(at, at))

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
@@ -47,13 +46,7 @@ func describePage(r *kvpb.Response) string {
 
 // newScanRig leads three shards, which hold a and d, b and e, c and f.
 func newScanRig(t *testing.T, changes ...func(*Config)) *txnRig {
-	x := &txnRig{nowMs: 1_700_000_000_000}
-	x.singleStore = newSingleStore(t, 3, 32<<20, 0, append(changes, func(c *Config) {
-		c.Raft.Clock = func() uint64 { return x.nowMs }
-		c.PeerLevel = func(ident.StoreID) level.Level { return level.Newest }
-	})...)
-	x.NoteClusterLevel(level.Transactions)
-	x.pass(time.Second)
+	x := newRigAt(t, level.Oldest, 3, changes...)
 	for i, key := range strings.Split("abcdef", "") {
 		x.put(i%3+1, key, 1)
 	}

@@ -36,9 +36,6 @@ func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *met
 	if err != nil {
 		return err
 	}
-	if err := h.checkLevel(&command.Command{Kind: kind}); err != nil {
-		return errors.New(err.Message)
-	}
 	plan := fsm.Plan{ConfIndex: confIndex, Fence: fence(record.Split.Fence)}
 	if kind == command.EndShard && !h.drained() {
 		ws.endWhenDrained(h, plan, value)

@@ -27,25 +27,27 @@ type splitter struct {
 }
 
 func newSplitter(t *testing.T, change func(*Config)) *splitter {
+	x := newSplitterAt(t, level.Oldest, change)
+	x.write(10)
+	return x
+}
+
+// newSplitterAt has an empty parent that begins at a feature level.
+func newSplitterAt(t *testing.T, at level.Level, change func(*Config)) *splitter {
 	c := newClusterWith(t, 1, func(c *cluster) {
+		c.level = at
 		c.config = func(config *Config) {
-			config.PeerLevel = func(ident.StoreID) level.Level { return level.Newest }
 			config.CopyHold = time.Millisecond
 			change(config)
 		}
 	})
-	x := &splitter{cluster: c, parent: &metapb.Shard{
+	return &splitter{cluster: c, parent: &metapb.Shard{
 		Id: 1, Version: 1, Generation: 1, Range: &metapb.HashRange{Last: math.MaxUint32},
 		Split: &metapb.Split{Attempt: 1, Fence: &metapb.Fence{Term: 1}, Children: []*metapb.SplitChild{
 			{Shard: 2, Range: &metapb.HashRange{Last: math.MaxInt32}},
 			{Shard: 3, Range: &metapb.HashRange{First: math.MaxInt32 + 1, Last: math.MaxUint32}},
 		}},
 	}}
-	for _, s := range c.stores {
-		s.NoteClusterLevel(level.Split)
-	}
-	x.write(10)
-	return x
 }
 
 func (x *splitter) write(keys int) {

@@ -3,8 +3,8 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -15,13 +15,6 @@ import (
 )
 
 const chunkedLength = 400_000
-
-func newStringRig(t *testing.T) *txnRig {
-	x := newRigBelowLevel(t)
-	x.NoteClusterLevel(level.Large)
-	x.pass(time.Second)
-	return x
-}
 
 // letterCall fills a large string with one letter.
 func letterCall(kind command.Kind, key, letter string) *kvpb.Request {
@@ -47,7 +40,7 @@ func TestAChunkedStringThatWritesOvertakeIsReadAtOneVersion(t *testing.T) {
 			"d":       {letterCall(command.Put, "s", "d")},
 			"0 bytes": {deleteCall("s")},
 		} {
-			x := newStringRig(t)
+			x := newTxnRig(t)
 			x.must(letterCall(command.SetRange, "s", "a"))
 			x.overtake(writes...)
 			response := x.must(read)
@@ -63,7 +56,7 @@ func TestAChunkedStringThatWritesOvertakeIsReadAtOneVersion(t *testing.T) {
 }
 
 func TestScansShowChunkedStringsAsValues(t *testing.T) {
-	x := newStringRig(t)
+	x := newTxnRig(t)
 	for i, key := range []string{"a", "b", "c", "d"} {
 		x.must(letterCall([]command.Kind{command.Put, command.SetRange}[i%2], key, key))
 	}
@@ -95,7 +88,7 @@ func TestScansShowChunkedStringsAsValues(t *testing.T) {
 
 func TestOnlyAJobGetsTheChunksOfAString(t *testing.T) {
 	for _, kind := range []command.Kind{command.Put, command.SetRange} {
-		x := newStringRig(t)
+		x := newTxnRig(t)
 		x.must(letterCall(kind, "s", "a"))
 		get := func(withChunks bool) *kvpb.GetResponse {
 			return x.must(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte("s"), WithHead: true, WithChunks: withChunks}}}).GetGet()
@@ -114,14 +107,13 @@ func TestOnlyAJobGetsTheChunksOfAString(t *testing.T) {
 }
 
 func TestALargeStringGetsChunksAtItsFirstEditAfterTheRaise(t *testing.T) {
-	x := newCollectionRig(t)
-	x.must(letterCall(command.SetRange, "s", "a"))
+	x := newRigAt(t, level.First, 1)
 	w := write.Write{Op: command.Put, Key: []byte("s"), Condition: &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}, OmitValue: true}}
-	if got := x.must(w.Request()).GetPut().Previous; letterOf(got.Value) != "a" || stored(t, x.handle().view, keys.Nodes) > 0 {
-		t.Error("the shard omits a value or stores chunks below their level")
+	x.logBelowFloor(putCall("s", strings.Repeat("a", chunkedLength)))
+	x.rise()
+	if stored(t, x.handle().view, keys.Nodes) > 0 {
+		t.Error("the shard has stored chunks below their level")
 	}
-	x.NoteClusterLevel(level.Large)
-	x.pass(time.Second)
 	edit := write.Write{Op: command.SetRange, Key: w.Key, Number: 9, Value: []byte("a")}
 	x.must(edit.Request())
 	if letterOf(x.must(getCall("s")).GetGet().Value) != "a" || stored(t, x.handle().view, keys.Nodes) == 0 {

@@ -3,7 +3,6 @@ package store
 import (
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -62,14 +61,14 @@ func (rh *replicaHost) LacksEarlyExpiry() bool {
 func (rh *replicaHost) ResetTarget() uint64 {
 	s, h := rh.worker.store, rh.replica
 	until := s.resetUntilMs.Load()
-	if until == 0 || s.config.Raft.Elapsed() >= until || rh.Level() < level.Clocks || s.timeAhead(h).Milliseconds() < command.MinResetMs {
+	if until == 0 || s.config.Raft.Elapsed() >= until || s.timeAhead(h).Milliseconds() < command.MinResetMs {
 		return 0
 	}
 	return h.raft.AgreedTime()
 }
 
 func (rh *replicaHost) PendingReset() fsm.TimeReset {
-	if t := rh.replica.timeline.Load(); rh.Level() >= level.TimeJumps && (t == nil || !t.Redating.Pending) {
+	if t := rh.replica.timeline.Load(); t == nil || !t.Redating.Pending {
 		return fsm.TimeReset{}
 	}
 	return rh.replica.lastReset()

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -23,11 +22,14 @@ func putUntil(key string, ms uint64) *kvpb.Request {
 	return call
 }
 
+// newRigWithoutTimeouts returns a store whose monotonic clock does not follow the jumps of its wall clock.
+func newRigWithoutTimeouts(t *testing.T) *txnRig {
+	return newTxnRig(t, func(c *Config) { c.Raft.Elapsed = func() uint64 { return 1 } })
+}
+
 // newRigInFuture returns a store whose clock was a year ahead during the given calls, and is right again.
 func newRigInFuture(t *testing.T, during func(*txnRig)) *txnRig {
-	x := newRigBelowLevel(t, func(c *Config) { c.Raft.Elapsed = func() uint64 { return 1 } })
-	x.NoteClusterLevel(level.Clocks)
-	x.pass(time.Second)
+	x := newRigWithoutTimeouts(t)
 	x.nowMs += yearMs
 	x.must(putCall("plain", "value"))
 	during(x)
@@ -87,10 +89,11 @@ func TestLocksFromTheFutureKeepTheirTimeToLive(t *testing.T) {
 	for i := range locks {
 		x.wantFound(fmt.Sprint("lock", i), false)
 	}
-	for key, want := range map[string]uint64{"lasting": futureMs + 2*3600_000, "later": futureMs + 5000} {
-		if got := x.must(getCall(key)).GetGet().ExpiryMs; got != want {
-			t.Errorf("%s expires at %d, want %d", key, got, want)
-		}
+	if left := time.Duration(x.must(getCall("lasting")).GetGet().ExpiryMs-x.nowMs) * time.Millisecond; left.Round(time.Minute) != 2*time.Hour {
+		t.Errorf("a TTL of two hours has %v left", left)
+	}
+	if got := x.must(getCall("later")).GetGet().ExpiryMs; got != futureMs+5000 {
+		t.Errorf("an absolute expiry has moved from %d to %d", futureMs+5000, got)
 	}
 }
 
@@ -138,17 +141,9 @@ func TestAWriteThatWasAdmittedBeforeTheClockSteppedBackIsRefused(t *testing.T) {
 	}
 }
 
-// newRigAtTimeJumps returns a store whose shard notes the jumps of its time.
-func newRigAtTimeJumps(t *testing.T) *txnRig {
-	x := newRigBelowLevel(t, func(c *Config) { c.Raft.Elapsed = func() uint64 { return 1 } })
-	x.NoteClusterLevel(level.TimeJumps)
-	x.pass(time.Second)
-	return x
-}
-
 func TestALeaderSetsBackTheWrongTTLsAndCountsThem(t *testing.T) {
 	const right, wrong = 8 * fsm.MaxReap, fsm.MaxReap + 1
-	x := newRigAtTimeJumps(t)
+	x := newRigWithoutTimeouts(t)
 	for i := range right {
 		x.must(putWithTTL(fmt.Sprint("right", i), 25*time.Minute))
 	}
@@ -164,7 +159,7 @@ func TestALeaderSetsBackTheWrongTTLsAndCountsThem(t *testing.T) {
 }
 
 func TestAnIdleShardReportsItsEarlyExpiriesAfterTheClocksHaveCaughtUp(t *testing.T) {
-	x := newRigAtTimeJumps(t)
+	x := newRigWithoutTimeouts(t)
 	rightMs := x.nowMs
 	x.must(putWithTTL("lock", time.Minute))
 	x.nowMs += 5 * 60_000

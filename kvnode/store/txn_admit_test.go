@@ -10,20 +10,6 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-func TestTransactionsOverShardsAreRefusedBelowTheirLevel(t *testing.T) {
-	x := newRigBelowLevel(t)
-	a := x.attempt(1)
-	large := &kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: puts("a", "b")}}}
-	for _, call := range []*kvpb.Request{
-		prepareCall(a, puts("k")), decideCall(a, puts("k")), finishCall(a, true), abortCall(a), forgetCall(a), fetchCall("k"), large,
-	} {
-		x.wantRefusal(x.send(call), kvpb.Reason_REASON_UNIMPLEMENTED, "needs feature level 6")
-	}
-	if got := x.must(openTxnsCall()).GetOpenTxns(); len(got.Txns) > 0 {
-		t.Errorf("it lists %v", got)
-	}
-}
-
 func TestOnlyPrepareAndDecideNeedATimeLimitNearTheLeadersClock(t *testing.T) {
 	x := newTxnRig(t)
 	for i, limit := range []uint64{x.nowMs, x.nowMs + command.MaxTxnAhead + 1} {

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -25,7 +24,6 @@ import (
 
 // patientLocks keeps the timers of transactions out of a test on real time.
 func patientLocks(c *Config) {
-	c.PeerLevel = func(ident.StoreID) level.Level { return level.Newest }
 	c.LockWait, c.AbandonedAfter, c.MaxDrain = time.Hour, time.Hour, time.Hour
 }
 
@@ -36,9 +34,6 @@ func newLockedCluster(t *testing.T, retain int64) (*cluster, *kvpb.TxnAttempt) {
 }
 
 func (c *cluster) lock(key string) *kvpb.TxnAttempt {
-	for _, s := range c.stores {
-		s.NoteClusterLevel(level.Transactions)
-	}
 	c.ask(1, putCall(key, "old"))
 	a := attemptAt(1, uint64(time.Now().UnixMilli()))
 	call := prepareCall(a, puts(key))
@@ -149,10 +144,6 @@ func TestARestartedFollowerKnowsItsLocksWithoutAnEntry(t *testing.T) {
 func TestASnapshotCarriesPartsAndLocks(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newClusterWith(t, 1, func(c *cluster) { c.config, c.retain = patientLocks, keepLittle })
-		for _, s := range c.stores {
-			s.NoteClusterLevel(level.Transactions)
-		}
-		c.ask(1, fetchCall("k")) // the level is raised, which needs all members
 		away, e := c.leaveBehind()
 		a := c.lock("k")
 		c.isolate(away)

@@ -4,26 +4,21 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
 func TestALeaderRefusesTheFirstPieceOfACommitBeyondItsMemory(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	piece := &kvpb.TxnPiece{Key: []byte("k"), MemoryBytes: 1 << 30}
 	call := &kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Piece: piece}}}
-	if d := x.send(call).GetError(); d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED {
-		t.Errorf("below the level: %v", d)
-	}
-	x.handle().level.raise(level.Large)
 	if d := x.send(call).GetError(); d.GetReason() != kvpb.Reason_REASON_TOO_LARGE || !strings.Contains(d.Message, "--memory") {
 		t.Errorf("got %v", d)
 	}
 }
 
 func TestFetchNodesReturnsSubtreesWithinItsBound(t *testing.T) {
-	x := newCollectionRig(t)
+	x := newTxnRig(t)
 	x.must(fillCall("h", 1000, "a"))
 	all := x.must(fetchNodesCall("h", 0, encodeOp(collection.HVals), 0)).GetFetchNodes()
 	fetch := func(maxBytes uint32) int {

@@ -2,21 +2,12 @@ package store
 
 import (
 	"testing"
-	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
-
-func newRangesRig(t *testing.T) *txnRig {
-	x := newRigBelowLevel(t)
-	x.NoteClusterLevel(level.Ranges)
-	x.pass(time.Second)
-	return x
-}
 
 func emptyPrefix(prefix string) *kvpb.TxnRequest {
 	return &kvpb.TxnRequest{Compare: []*kvpb.Compare{{Range: &kvpb.RangeCondition{Prefix: []byte(prefix)}}}}
@@ -32,13 +23,8 @@ func began(us uint64, call *kvpb.Request) *kvpb.Request {
 	return call
 }
 
-func TestARangeNeedsItsLevel(t *testing.T) {
-	x := newTxnRig(t)
-	x.wantRefusal(x.send(prepareCall(x.attempt(1), emptyPrefix("k"))), kvpb.Reason_REASON_UNIMPLEMENTED, "level 14")
-}
-
 func TestAWaitingWriteHoldsOffNewLocksOfItsRange(t *testing.T) {
-	x := newRangesRig(t)
+	x := newTxnRig(t)
 	a := x.attempt(1)
 	x.must(prepareCall(a, emptyPrefix("k")))
 	x.must(pageCall("", ""))
@@ -61,7 +47,7 @@ func TestAnAbortedWriterGoesBeforeYoungerLocksOfItsRange(t *testing.T) {
 		"it does not come back": func(x *txnRig) { x.pass(x.config.LockWait) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			x := newRangesRig(t)
+			x := newTxnRig(t)
 			holder, older := x.attempt(1), x.attempt(4)
 			x.must(began(30, prepareCall(holder, emptyPrefix("k"))))
 			x.wantRefusal(x.send(began(20, prepareCall(x.attempt(2), puts("k1")))), reasonBusy, "holds a key")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -41,8 +40,6 @@ func (h *replicaHandle) checkFetch(r *Request) *kvpb.ErrorDetail {
 	switch {
 	case fetch == nil:
 		return nil
-	case h.level.load() < level.Transactions:
-		return h.ifLeading(aboveLevel(h, level.Transactions))
 	case len(fetch.Keys) > command.MaxTxnKeys:
 		return refusal.AtLimit(redislimit.Request, h.shard, "a read of one moment has %d keys; at most %d", len(fetch.Keys), command.MaxTxnKeys)
 	case len(fetch.Ops) != 0 && len(fetch.Ops) != len(fetch.Keys):

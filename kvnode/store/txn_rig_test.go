@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -22,19 +21,17 @@ type txnRig struct {
 }
 
 func newTxnRig(t *testing.T, changes ...func(*Config)) *txnRig {
-	x := newRigBelowLevel(t, changes...)
-	x.NoteClusterLevel(level.Transactions)
-	x.pass(time.Second)
-	return x
+	return newRigAt(t, level.Oldest, 1, changes...)
 }
 
-func newRigBelowLevel(t *testing.T, changes ...func(*Config)) *txnRig {
+// newRigAt leads shards that begin at a feature level.
+func newRigAt(t *testing.T, at level.Level, shards int, changes ...func(*Config)) *txnRig {
 	x := &txnRig{nowMs: 1_700_000_000_000}
-	x.singleStore = newSingleStore(t, 1, 32<<20, 0, append(changes, func(c *Config) {
+	x.singleStore = newSingleStoreAt(t, at, shards, 32<<20, 0, append(changes, func(c *Config) {
 		c.Raft.Clock = func() uint64 { return x.nowMs }
-		c.PeerLevel = func(ident.StoreID) level.Level { return level.Newest }
 		c.Announce = func(r *kvpb.Response) { x.lists = append(x.lists, r.GetOpenTxns()) }
 	})...)
+	x.pass(time.Second)
 	return x
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 func TestWidePartsHaveAMemoryBoundOfTheirOwn(t *testing.T) {
-	x := newRangesRig(t)
+	x := newTxnRig(t)
 	x.config.MaxInFlightBytes = 1 << 20
 	prepareWide := func(number uint16, bytes int) *kvpb.Request {
 		a, txn := x.attempt(number), puts(fmt.Sprint("wide", number))
@@ -41,7 +41,7 @@ func TestWidePartsHaveAMemoryBoundOfTheirOwn(t *testing.T) {
 }
 
 func TestTheEmptyRangeOfAWidePartBelongsToAnyShard(t *testing.T) {
-	x, hash := newRangesRig(t), uint32(partition.Of([]byte("k")))
+	x, hash := newTxnRig(t), uint32(partition.Of([]byte("k")))
 	x.handle().row.Range = &metapb.HashRange{First: hash, Last: hash}
 	x.must(&kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: write.AsWidePart(puts("k"))}}})
 }

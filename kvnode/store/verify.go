@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -65,7 +64,7 @@ func (v *Verifier) Report() *pdpb.VerifyReport { return v.report.Load() }
 
 func proposeVerify(h *replicaHandle, request *pdpb.Verify) error {
 	proposal := verifyProposal{request.Id, h.raft.Term()}
-	if !h.raft.Leads() || h.raft.Ended() || h.level.load() < level.Verify || h.lastVerify == proposal {
+	if !h.raft.Leads() || h.raft.Ended() || h.lastVerify == proposal {
 		return nil
 	}
 	value, err := proto.Marshal(request)

@@ -71,6 +71,9 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkEpoch(r.Call.GetTarget().GetEpoch()); d != nil {
 		return d
 	}
+	if d := h.checkFloor(); d != nil {
+		return d
+	}
 	if d := h.checkSuspended(); d != nil {
 		return d
 	}
@@ -96,7 +99,6 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkHashes(&r.proposal.Command); d != nil {
 		return d
 	}
-	r.proposal.Command.DropHints(h.level.load())
 	if d := h.checkLevel(&r.proposal.Command); d != nil {
 		return h.ifLeading(d)
 	}

@@ -55,9 +55,12 @@ type Config struct {
 
 	// Newest is the highest feature level that this store reports. The default is level.Newest.
 	Newest level.Level
-	// ClusterLevel returns the feature level that other stores must support (L10). If the function is nil, all stores
-	// are accepted.
+	// ClusterLevel returns the feature level that other stores must support (L10). If the function is nil, that is
+	// level.Oldest.
 	ClusterLevel func() level.Level
+	// Exit is called with level.ErrBelowFloor if this store has met a running cluster of an older release (L20). It must
+	// not block. The function may be nil.
+	Exit func(error)
 
 	// QueueMessages and QueueBytes bound the queue of messages for one store. The defaults are 8192 and 32 MiB.
 	// Messages that do not fit are dropped.
@@ -94,7 +97,10 @@ func (c Config) withDefaults() Config {
 	positive(&c.HandshakeTimeout, dial.Timeout)
 	positive(&c.Newest, level.Newest)
 	if c.ClusterLevel == nil {
-		c.ClusterLevel = func() level.Level { return level.First }
+		c.ClusterLevel = func() level.Level { return level.Oldest }
+	}
+	if c.Exit == nil {
+		c.Exit = func(error) {}
 	}
 	if c.Synced == nil {
 		c.Synced = func() uint64 { return 0 }

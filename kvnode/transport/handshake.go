@@ -118,8 +118,16 @@ func (c *Config) checkWelcome(w *peerpb.Welcome, meant ident.StoreID) error {
 
 // checkLevel refuses a peer that does not support the cluster's feature level, and so might not understand this
 // store's messages (L10).
+//
+// If the cluster is below the floor, and the peer does not support the floor, this store has to exit instead (L20). The
+// peer gets an error without a refusal, and retries. REFUSAL_TOO_OLD would stop it.
 func (c *Config) checkLevel(store ident.StoreID, newest uint32) error {
-	if err := level.Check("store "+store.String(), level.Of(newest), c.ClusterLevel()); err != nil {
+	name, supported, reached := "store "+store.String(), level.Of(newest), c.ClusterLevel()
+	if err := level.CheckPeer(name, supported); err != nil && reached < level.Oldest {
+		c.Exit(err)
+		return status.Error(codes.Unavailable, err.Error())
+	}
+	if err := level.Check(name, supported, reached); err != nil {
 		return refuse(peerpb.Refusal_REFUSAL_TOO_OLD, "%v", err)
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -133,8 +134,8 @@ func TestAHelloWithoutAValidIdentityIsRefused(t *testing.T) {
 		two := start(t, 2)
 		for name, frame := range map[string]*peerpb.Frame{
 			"no hello":       {},
-			"no store":       {Hello: &peerpb.Hello{Format: 1, Cluster: uint64(cluster), Boot: 1, ToStore: 2}},
-			"no boot":        {Hello: &peerpb.Hello{Format: 1, Cluster: uint64(cluster), Store: 1, ToStore: 2}},
+			"no store":       {Hello: &peerpb.Hello{Format: 1, Cluster: uint64(cluster), Boot: 1, ToStore: 2, NewestLevel: uint32(level.Newest)}},
+			"no boot":        {Hello: &peerpb.Hello{Format: 1, Cluster: uint64(cluster), Store: 1, ToStore: 2, NewestLevel: uint32(level.Newest)}},
 			"envelopes, too": {Hello: hello(1, 2), Envelopes: []*peerpb.Envelope{{}}},
 		} {
 			conversation := open(t, two)
@@ -285,7 +286,9 @@ func TestInvalidConfigsAreRefused(t *testing.T) {
 type conversation = grpc.BidiStreamingClient[peerpb.Frame, peerpb.Welcome]
 
 func hello(from, to ident.StoreID) *peerpb.Hello {
-	return &peerpb.Hello{Format: 1, Cluster: uint64(cluster), Store: uint64(from), Boot: 1, Nonce: uint64(from), ToStore: uint64(to)}
+	return &peerpb.Hello{
+		Format: 1, Cluster: uint64(cluster), Store: uint64(from), Boot: 1, Nonce: uint64(from), ToStore: uint64(to), NewestLevel: uint32(level.Newest),
+	}
 }
 
 // open begins a stream that anybody could begin.

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -181,7 +182,7 @@ func (r *rig) form() {
 	}
 	for _, n := range r.nodes {
 		n.Execute(&pdpb.Order{Step: &pdpb.Order_Form{}, Shard: &metapb.Shard{
-			Id: 1, Version: 1, Generation: 1, Formation: &metapb.Formation{Generation: 1, Members: members},
+			Id: 1, Version: 1, Generation: 1, Formation: &metapb.Formation{Generation: 1, Members: members, Level: uint32(level.Oldest)},
 		}})
 	}
 	r.eventually("a leader", func() bool { return r.leader() != nil })

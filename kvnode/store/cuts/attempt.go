@@ -5,8 +5,6 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -16,8 +14,6 @@ import (
 type Host interface {
 	// Leads reports whether the replica still runs and is the leader.
 	Leads() bool
-	// Level is the feature level that the shard has applied.
-	Level() level.Level
 	// HoldHistory makes the shard keep a record of its changes for the next incremental backup.
 	HoldHistory()
 	// Drain makes the shard refuse to prepare new transactions, until the caller calls "end".
@@ -134,8 +130,6 @@ func (r *Replica) admit(ask *kvpb.CutStepRequest, now uint64) *kvpb.ErrorDetail 
 		limit += reservedPins
 	}
 	switch {
-	case ask.HoldHistory && r.host.Level() < level.Deltas:
-		return refusal.AboveLevel(r.shard, r.host.Level(), level.Deltas)
 	case r.attempt != nil:
 		return s.Lost(r.shard, "shard %v is taking part in another cut", r.shard)
 	case held >= limit:

@@ -7,7 +7,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -40,7 +39,6 @@ func newRig() *rig {
 }
 
 func (x *rig) Leads() bool                            { return !x.follows }
-func (x *rig) Level() level.Level                     { return level.Newest }
 func (x *rig) HoldHistory()                           {}
 func (x *rig) PauseWrites()                           { x.paused = true }
 func (x *rig) ResumeWrites()                          { x.paused = false }

@@ -3,7 +3,6 @@ package feed
 import (
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -89,7 +88,7 @@ func (p *Page) Serve() {
 		p.request.Confirm()
 	case p.ask.Value != nil:
 		p.request.PassToReader()
-	case p.ask.KeepValues && !history.Values.Keeping && r.marksCommits():
+	case p.ask.KeepValues && !history.Values.Keeping:
 		r.holdPage(p)
 		r.propose(command.Command{Kind: command.FeedKeepValues, Number: recordingOn})
 	case !history.Recording:
@@ -154,8 +153,6 @@ func (p *Page) check() *kvpb.ErrorDetail {
 		return d
 	}
 	switch {
-	case r.host.Level() < level.Watch:
-		return refusal.AboveLevel(r.shard, r.host.Level(), level.Watch)
 	case p.request.Late():
 		return refusal.New(kvpb.Reason_REASON_DEADLINE, r.shard, "the deadline passed before shard %v could record its changes", r.shard)
 	case after != nil && after.Generation < r.row.GetFormation().NewestLoss():
@@ -222,7 +219,7 @@ func (p *Page) finish(from *fsm.History, page *kvpb.FeedPageResponse, err error)
 // respondAt sends a response without changes, which tells the watch to continue after the given version.
 func (p *Page) respondAt(version uint64) {
 	reached := p.replica.history.Ancestry.Position(p.replica.row.Generation, version)
-	p.respond(p.replica.history, &kvpb.FeedPageResponse{Reached: reached, Hint: p.hint, MarksCommits: p.replica.marksCommits()})
+	p.respond(p.replica.history, &kvpb.FeedPageResponse{Reached: reached, Hint: p.hint, MarksCommits: true})
 }
 
 // respond sends a page of the given history, or a kept value if that is nil.

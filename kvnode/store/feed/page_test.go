@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -32,10 +31,9 @@ func recordedUpTo(version uint64) *fsm.History {
 	return &fsm.History{Recording: true, Floor: 10, Version: version}
 }
 
-func (x *rig) Leads() bool                    { return x.notLeader == nil }
+func (x *rig) Serves() bool                   { return x.notLeader == nil }
 func (x *rig) CheckLeader() *kvpb.ErrorDetail { return x.notLeader }
 func (x *rig) Now() uint64                    { return x.nowMs }
-func (x *rig) Level() level.Level             { return level.Newest }
 
 func (x *rig) Propose(c command.Command, done func(*fsm.Proposal)) {
 	x.proposals = append(x.proposals, &fsm.Proposal{Command: c, Done: done})

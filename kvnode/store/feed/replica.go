@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -14,15 +13,13 @@ import (
 
 // Host is what this package needs from the replica whose changes it serves to watches.
 type Host interface {
-	// Leads reports whether the replica still runs and is the leader.
-	Leads() bool
-	// CheckLeader returns an error unless the replica is a working leader. It is stricter than Leads. It also fails
+	// Serves reports whether the replica still runs, is the leader, and has reached the floor of feature levels.
+	Serves() bool
+	// CheckLeader returns an error unless the replica is a working leader. Unlike Serves, it also fails
 	// if a majority is unreachable, if the store is stopping, or if the shard has split.
 	CheckLeader() *kvpb.ErrorDetail
 	// Now is the leader's time in Unix milliseconds.
 	Now() uint64
-	// Level is the feature level that the shard has applied.
-	Level() level.Level
 	// Propose proposes a command to Raft. The callback receives the outcome in a later turn of the worker.
 	Propose(c command.Command, done func(*fsm.Proposal))
 }
@@ -108,8 +105,6 @@ func (r *Replica) Hold() {
 	}
 }
 
-func (r *Replica) marksCommits() bool { return r.host.Level() >= level.WholeCommits }
-
 func (r *Replica) noteAsked(ask *kvpb.FeedPageRequest, now uint64) {
 	r.askedMs = now
 	if ask.KeepValues {
@@ -120,14 +115,14 @@ func (r *Replica) noteAsked(ask *kvpb.FeedPageRequest, now uint64) {
 // stopIfUnused makes the shard stop recording its changes if no backup needs them, and no router has asked for them
 // within the last Config.Retain. Likewise, it makes the shard stop keeping values.
 func (r *Replica) stopIfUnused(now uint64) {
-	if !r.host.Leads() || r.askedMs == 0 {
+	if !r.host.Serves() || r.askedMs == 0 {
 		r.askedMs = now
 	}
-	if !r.host.Leads() || r.valuesAskedMs == 0 {
+	if !r.host.Serves() || r.valuesAskedMs == 0 {
 		r.valuesAskedMs = now
 	}
 	switch retainMs := uint64(r.service.config.Retain.Milliseconds()); {
-	case r.history == nil, !r.host.Leads():
+	case r.history == nil, !r.host.Serves():
 	case now-r.askedMs >= retainMs && r.history.Recording && !r.history.IsHeld(r.host.Now()):
 		r.proposeSet(recordingOff)
 	case now-r.valuesAskedMs >= retainMs && r.history.Values.Keeping:

@@ -114,7 +114,7 @@ func (w *Worker) measure() {
 		if r.history.Recording {
 			recording++
 		}
-		if r.history.Recording && r.host.Leads() {
+		if r.history.Recording && r.host.Serves() {
 			led++
 		}
 	}

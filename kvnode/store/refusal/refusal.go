@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -24,11 +23,6 @@ func Busy(shard ident.ShardID, retryMs uint32, format string, args ...any) *kvpb
 	d := New(kvpb.Reason_REASON_BUSY, shard, format, args...)
 	d.RetryAfterMs = retryMs
 	return d
-}
-
-// AboveLevel refuses a request that needs a higher feature level than the shard has reached.
-func AboveLevel(shard ident.ShardID, reached, needed level.Level) *kvpb.ErrorDetail {
-	return AtLimit(redislimit.Level, shard, "the request needs feature level %d, and shard %v is at level %d: %s", needed, shard, reached, level.Remedy)
 }
 
 // AtLimit refuses a request that exceeds a limit.

@@ -16,7 +16,7 @@
 //	expiry; the keys per command                 expiry.go; shard/fsm/limits.go (MaxReap)
 //	when the nodes of deleted collections go     reclaim.go
 //	counting the keys of older shards            count.go
-//	when a shard follows the cluster's level     raise.go
+//	rising to the floor and the cluster's level  raise.go
 //	setting a shard's time and its TTLs back     time_reset.go
 //	when the history of changes is trimmed       see package kvnode/store/feed
 package upkeep

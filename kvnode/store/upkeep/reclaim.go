@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -40,7 +39,7 @@ type reclaim struct {
 // left garbage.
 func (r *Replica) NoteGarbage() { r.reclaim.clean = false }
 
-func (g *reclaim) Due() bool { return !g.clean && g.shard.Level() >= level.Collections }
+func (g *reclaim) Due() bool { return !g.clean }
 
 func (g *reclaim) Begin() Search {
 	return func(m *fsm.Machine) error {

@@ -72,6 +72,7 @@ const (
 	reclaiming
 	trimming
 	counting
+	rising
 	raising
 	resetting
 	redating
@@ -96,6 +97,7 @@ var rules = [kinds]struct {
 	reclaiming: {doing: "read the garbage of collections"},
 	trimming:   {doing: "read the history of changes"},
 	counting:   {exclusive: true},
+	rising:     {readsNoData: true},
 	raising:    {readsNoData: true},
 	redating:   {doing: "read the index of expiries"},
 }
@@ -121,7 +123,7 @@ func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task)
 	r.reclaim = reclaim{config: &u.config, shard: shard, backlog: &r.backlogs[reclaiming]}
 	r.tasks = [kinds]Task{
 		expiring: &expiry{config: &u.config, shard: shard, backlog: &r.backlogs[expiring]}, reclaiming: &r.reclaim, trimming: trim,
-		counting: &r.count, raising: raise{u, shard}, resetting: reset{shard}, redating: &redate{shard: shard},
+		counting: &r.count, rising: rise{u, id}, raising: raise{u, shard}, resetting: reset{shard}, redating: &redate{shard: shard},
 	}
 	return r
 }
@@ -138,7 +140,12 @@ func (r *Replica) NeedsTicks() bool { return r.pending(expiring) || r.pending(re
 
 // pending reports whether the background task k is running or has work to do. It ignores whether the replica is
 // healthy enough to do that work now.
-func (r *Replica) pending(k kind) bool { return r.isResponsible() && (r.busy[k] || r.tasks[k].Due()) }
+func (r *Replica) pending(k kind) bool {
+	return r.isResponsible() && r.suitsLevel(k) && (r.busy[k] || r.tasks[k].Due())
+}
+
+// suitsLevel reports whether the shard's feature level allows the task. A shard below the floor only rises (L22).
+func (r *Replica) suitsLevel(k kind) bool { return (r.shard.Level() < level.Oldest) == (k == rising) }
 
 // isResponsible reports whether this replica is in charge of its shard's background work. Only the leader is in
 // charge, and only until the shard splits. After a split, the old shard refuses every command.

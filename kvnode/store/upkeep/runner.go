@@ -2,6 +2,7 @@ package upkeep
 
 import (
 	"iter"
+	"log/slog"
 	"math"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -18,13 +19,15 @@ type Config struct {
 	Workers int
 	// Elapsed is the store's monotonic clock, in milliseconds.
 	Elapsed func() uint64
-	// TargetLevel returns the feature level to which shards should be raised. Zero leaves their levels unchanged.
+	// TargetLevel returns the feature level to which shards should be raised. Below the floor, none is raised.
 	TargetLevel func() level.Level
 	// CountStepBytes bounds the data that one Count command reads. These commands count the keys that were written
 	// before a shard kept key counters.
 	CountStepBytes int64
 	// Reclaimed counts the B+tree nodes that were freed after collection data was deleted.
 	Reclaimed prometheus.Counter
+	// Log is told of each shard that reaches the floor.
+	Log *slog.Logger
 }
 
 // Runner paces the background work of one worker's replicas.
@@ -49,6 +52,7 @@ func NewRunner(c Config) *Runner { return &Runner{config: c} }
 func (u *Runner) Tick(ticks uint64) {
 	if ticks%sweepTicks == 0 {
 		u.targetLevel = u.config.TargetLevel()
+		u.sweep(rising, math.MaxInt) // maxRaises would prolong the outage, because these shards serve nothing.
 		u.sweep(raising, max(1, maxRaises/u.config.Workers))
 		u.sweep(trimming, math.MaxInt)
 		u.sweep(resetting, math.MaxInt)

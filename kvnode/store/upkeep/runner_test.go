@@ -16,6 +16,7 @@ import (
 type fakeReplica struct {
 	*Replica
 	follows, ended, oldMember bool
+	level                     level.Level
 	conditions                fitness.Conditions
 	searches                  []func()
 	proposals                 []*fsm.Proposal
@@ -30,7 +31,7 @@ func (f *fakeReplica) CountExpired(*fsm.Proposal)      {}
 func (f *fakeReplica) ResetTarget() uint64             { return 0 }
 func (f *fakeReplica) PendingReset() fsm.TimeReset     { return fsm.TimeReset{} }
 func (f *fakeReplica) LacksEarlyExpiry() bool          { return false }
-func (f *fakeReplica) Level() level.Level              { return level.Watch }
+func (f *fakeReplica) Level() level.Level              { return f.level }
 func (f *fakeReplica) MembersSupport(level.Level) bool { return !f.oldMember }
 
 func (f *fakeReplica) Search(_ string, _ Search, done func()) { f.searches = append(f.searches, done) }
@@ -60,8 +61,9 @@ func newRunner(replicas int, target level.Level) (*Runner, []*fakeReplica) {
 		Elapsed: func() uint64 { return 1 }, TargetLevel: func() level.Level { return target },
 	})
 	for i := range all {
-		f := &fakeReplica{}
+		f := &fakeReplica{level: level.Oldest}
 		f.Replica = u.NewReplica(ident.ShardID(i+1), f, f, fakeTask{})
+		f.reclaim.clean = true
 		all[i], fakes[i] = f.Replica, f
 	}
 	return u, fakes
@@ -79,6 +81,7 @@ func wantProposals(t *testing.T, fakes []*fakeReplica, want ...int) {
 func TestAllKindsOfWorkHaveTheSameGuards(t *testing.T) {
 	for name, c := range map[string]struct {
 		follows, ended bool
+		belowFloor     bool
 		conditions     fitness.Conditions
 		want           []kind
 	}{
@@ -88,11 +91,18 @@ func TestAllKindsOfWorkHaveTheSameGuards(t *testing.T) {
 		"stopping": {conditions: fitness.Stopping},
 		"damaged":  {conditions: fitness.Suspended, want: []kind{raising}},
 		"stalled":  {conditions: fitness.WritesStalled, want: []kind{raising}},
+
+		"below the floor":              {belowFloor: true, want: []kind{rising}},
+		"below the floor, and damaged": {belowFloor: true, conditions: fitness.Suspended, want: []kind{rising}},
+		"below the floor, and split":   {belowFloor: true, ended: true},
 	} {
 		for k := range kinds {
 			u, fakes := newRunner(1, 0)
 			f := fakes[0]
 			f.follows, f.ended, f.conditions = c.follows, c.ended, c.conditions
+			if c.belowFloor {
+				f.level = level.Oldest - 1
+			}
 			f.tasks[k], u.countsDue = fakeTask{due: true}, true
 			for range 2 { // the second round finds the task busy
 				f.Tick()
@@ -156,11 +166,27 @@ func TestAWorkerCountsOneShardAtATimeAndReturnsToADamagedOne(t *testing.T) {
 }
 
 func TestASweepRaisesAFewShardsWhoseMembersSupportTheLevel(t *testing.T) {
-	u, fakes := newRunner(4, level.Newest)
+	u, fakes := newRunner(4, level.Oldest+1)
 	fakes[0].oldMember = true
 	u.Tick(sweepTicks)
 	u.Tick(sweepTicks + 1)
 	wantProposals(t, fakes, 0, 1, 1, 0)
 	u.Tick(2 * sweepTicks)
 	wantProposals(t, fakes, 0, 1, 1, 1)
+}
+
+func TestOneSweepRaisesAllShardsToTheFloorOnceTheClusterIsThere(t *testing.T) {
+	for target, want := range map[level.Level]int{level.Oldest - 1: 0, level.Oldest: 1, level.Oldest + 1: 1} {
+		u, fakes := newRunner(2*maxRaises, target)
+		for i, f := range fakes {
+			f.level, f.oldMember = level.First, i%2 == 0
+		}
+		u.Tick(sweepTicks)
+		wantProposals(t, fakes, slices.Repeat([]int{want}, len(fakes))...)
+		for _, p := range fakes[1].proposals {
+			if p.Command.Kind != command.RaiseLevel || p.Command.Level() != level.Oldest {
+				t.Errorf("in a cluster at level %d, a shard proposes %+v", target, p.Command)
+			}
+		}
+	}
 }
