@@ -16,9 +16,8 @@ type notifier interface{ Notify(*kvpb.Response) bool }
 // announcer asks routers to commit or abort transactions that were left unfinished on this store. Each worker lists
 // its unfinished transactions, and each list goes to one router (X9).
 //
-// Some routers cannot help, because they run an older release or cannot reach a shard. So the announcer cycles
-// through all routers. It shuffles them after each cycle, so that a worker's list does not always go to the same
-// router.
+// Some routers cannot help, because they cannot reach a shard. So the announcer cycles through all routers. It
+// shuffles them after each cycle, so that a worker's list does not always go to the same router.
 //
 // The announcer also tells all routers the revision of the access policy.
 type announcer struct {

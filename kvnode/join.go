@@ -280,8 +280,8 @@ func (h host) Answered(id ident.StoreID, err error) {
 	if !h.refusals.mustStop(id, refused, h.local.Boot.Boot, len(h.transport.Peers()), time.Now()) {
 		return
 	}
-	if verdict := verdictOfPeer(refused); verdict != nil {
-		h.fail(h.refusedAsOldCopy("store "+id.String(), verdict))
+	if refused.OldCopy != nil {
+		h.fail(h.refusedAsOldCopy("store "+id.String(), refused.OldCopy))
 		return
 	}
 	h.fail(fmt.Errorf("refused by store %v: %w", id, err))

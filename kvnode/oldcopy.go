@@ -8,9 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/kvnode/segment"
-	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/metapb"
-	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
 // refusedAsOldCopy is called when a peer or the placement driver says that this store's data directory is an outdated
@@ -34,14 +32,4 @@ func verdictOfPD(err error) *metapb.OldCopy {
 		}
 	}
 	return nil
-}
-
-// verdictOfPeer examines why a peer has refused this store's handshake. If the peer considers this store's data
-// directory an outdated copy, it returns the details. Otherwise it returns nil.
-func verdictOfPeer(r *transport.Refused) *metapb.OldCopy {
-	stale := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT || r.Reason == peerpb.Refusal_REFUSAL_SECOND_NONCE
-	if stale && r.OldCopy == nil { // releases up to 0.4 send r.Text but not r.OldCopy
-		return &metapb.OldCopy{Cause: r.Text}
-	}
-	return r.OldCopy
 }

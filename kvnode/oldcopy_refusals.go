@@ -66,7 +66,7 @@ func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot u
 	}
 	provisional := r != nil && r.OldCopy.GetProvisional()
 	p.cleared[from] = r == nil || provisional
-	if r == nil || (verdictOfPeer(r) == nil && r.Reason != peerpb.Refusal_REFUSAL_TOO_OLD) {
+	if r == nil || (r.OldCopy == nil && r.Reason != peerpb.Refusal_REFUSAL_TOO_OLD) {
 		delete(p.byPeer, from)
 		return false
 	}

@@ -64,19 +64,18 @@ func (r *readiness) start(now time.Time) {
 	r.hold.Store(&readinessHold{why: "no placement driver has confirmed yet that it has caught up", until: now.Add(firstVerdictTimeout)})
 }
 
-// observe updates the store's readiness from the placement driver's verdict in a heartbeat response. Drivers up to
-// release 0.5 send no verdict, and the store then counts as ready.
+// observe updates the store's readiness from the placement driver's verdict in a heartbeat response.
 func (r *readiness) observe(verdict *pdpb.StoreReadiness, now time.Time) {
 	switch {
-	case verdict != nil && !verdict.Known:
+	case !verdict.GetKnown():
 		return
-	case verdict.GetObstacle() == "":
+	case verdict.Obstacle == "":
 		r.readyAt = now
 		r.hold.Store(nil)
 	case verdict.Filling || now.Sub(r.readyAt) >= unreadyAfter:
 		r.hold.Store(&readinessHold{why: verdict.Obstacle})
 	}
-	r.recordFilling(verdict.GetFilling())
+	r.recordFilling(verdict.Filling)
 }
 
 func (r *readiness) recordFilling(filling bool) {

@@ -48,17 +48,6 @@ func TestARestartDoesNotMakeASuccessorReady(t *testing.T) {
 	r.expectAfter(2*firstVerdictTimeout, true) // no placement driver answers
 }
 
-func TestADriverOfAnEarlierReleaseHoldsNoStoreBack(t *testing.T) {
-	r := newReadinessRig(t)
-	if err := r.markFilling(); err != nil {
-		t.Fatal(err)
-	}
-	r.restart()
-	r.expectAfter(time.Hour, false)
-	r.observe(nil, r.now)
-	r.expectAfter(0, true)
-}
-
 func TestOnlyALastingObstacleEndsReadiness(t *testing.T) {
 	r := newReadinessRig(t)
 	behind := &pdpb.StoreReadiness{Known: true, Obstacle: "it is behind"}

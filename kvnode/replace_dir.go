@@ -25,8 +25,7 @@ const (
 	// becomes unreadable.
 	ownerName = "STORE"
 	// The files of a replaced store are moved to a numbered directory, such as "set-aside.1". setAsideName is the
-	// prefix of that name. Releases up to 0.5 delete a directory named just "set-aside", so the number protects the
-	// files after a downgrade.
+	// prefix of that name. Releases up to 0.5 have left directories without a number.
 	//
 	// The numbered directory is inside the data directory, because a rename cannot cross file systems.
 	setAsideName = "set-aside"

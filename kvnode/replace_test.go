@@ -96,7 +96,7 @@ func TestADirectoryGoesOnlyByAVerdictOrACommand(t *testing.T) {
 			t.Fatalf("after %v: %v, of which %v are kept; want %d and %d", verdict, all, a.List(), dirs, kept)
 		}
 	}
-	expect(&pdpb.CheckRebuiltResponse{Rebuilt: true}, 1, 0) // from a placement driver of release 0.5
+	expect(&pdpb.CheckRebuiltResponse{Rebuilt: true}, 1, 0) // no reason to keep or to delete
 	for _, name := range []string{"set-aside.1", "db", "."} {
 		if a.Discard(name) == nil {
 			t.Fatalf("%q was discarded, although it is not kept", name)

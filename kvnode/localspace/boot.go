@@ -196,8 +196,5 @@ func (l *Records) RecordRefusal(refusal *metapb.OldCopy) error {
 	refused := proto.CloneOf(l.Boot)
 	refused.Refusal = proto.CloneOf(refusal)
 	refused.Refusal.SeenBoot = max(refusal.SeenBoot, l.Boot.Boot)
-	// Set the boot number to its maximum, which makes releases up to 0.4 refuse to start on this directory. Those
-	// releases do not know the Refusal field.
-	refused.Boot = ident.MaxBoot
 	return l.save(bootKey, refused, true)
 }

@@ -57,8 +57,7 @@ func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
 	return c
 }
 
-// Apply updates the copy of the placement driver's records from a heartbeat response. The update is nil if the driver
-// runs an older release.
+// Apply updates the copy of the placement driver's records from a heartbeat response.
 //
 // Apply waits, up to the timeout, until the outdated file on disk has been replaced or removed. It returns true if
 // that has happened. Only then may the store follow the response's instructions.
@@ -108,9 +107,6 @@ func (c *Copy) apply(update *pdpb.RecordsCopy) (settled <-chan struct{}, overdue
 // in order.
 func (c *Copy) merge(update *pdpb.RecordsCopy) bool {
 	switch {
-	case update == nil && c.latest.Version != 0 && !c.latest.Abandoned:
-		c.latest.Abandoned, c.unsaved = true, nil
-		return true
 	case update.GetVersion() == 0:
 		return false
 	case update.Since == 0:

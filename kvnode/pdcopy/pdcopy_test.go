@@ -58,16 +58,6 @@ func TestInstructionsWaitUntilTheirRecordsAreSaved(t *testing.T) {
 	}
 }
 
-func TestADriverWithoutCopiesMarksTheCopyUntilTheNextOne(t *testing.T) {
-	c, dir := saved(t)
-	for _, sent := range []*pdpb.RecordsCopy{nil, whole} {
-		apply(t, c, sent)
-		if got := open(dir).Saved(); got.Abandoned != (sent == nil) {
-			t.Errorf("after %v the file has %v", sent, got)
-		}
-	}
-}
-
 func TestACopyThatCannotBeReplacedIsRemoved(t *testing.T) {
 	c, dir := saved(t)
 	os.Mkdir(filepath.Join(dir, pdcopy.FileName+".tmp"), 0o700)

@@ -32,7 +32,7 @@ type clockSamples struct {
 	n      int
 	newest uint64 // the tick of the newest sample
 	sentMs uint64 // the clock in the newest message
-	// stamp is that of the newest message, which has arrived at arrivedMs. An older release sends none.
+	// stamp is that of the newest message, which has arrived at arrivedMs. A vote carries none.
 	stamp, arrivedMs uint64
 	// trusted is the other store's [clockStatus.trusted], if hasTrusted is set.
 	trusted    int64
@@ -96,11 +96,10 @@ func (r *clockSamples) best() clockSample {
 }
 
 // reading estimates how far the other store's clock is ahead. Of the values that the samples allow, it takes the
-// nearest to the trusted time, so that a delay never moves that time. An older release allows any value above its
-// samples, and so could never correct a time that is ahead. Its samples count as punctual.
+// nearest to the trusted time, so that a delay never moves that time.
 func (r *clockSamples) reading(trusted *int64) int64 {
 	best := r.best()
-	if trusted == nil || !r.measuresDelay() {
+	if trusted == nil {
 		return best.ahead
 	}
 	return min(max(*trusted, best.ahead), best.atMost())

@@ -294,28 +294,17 @@ func TestAClockIsWrongIfTheDelayDoesNotExplainIt(t *testing.T) {
 }
 
 func TestNoTTLIsSetByHeartbeatsThatMayBeLate(t *testing.T) {
-	for name, c := range map[string]struct {
-		jumpMs        uint64
-		peers         heartbeats
-		problem, text string
-	}{
-		"after a suspension":    {8000, heartbeats{aheadMs: 8000, delayMs: 3000}, pdpb.ProblemLinkSlow, "refuses writes that set an expiry"},
-		"from an older release": {0, heartbeats{delayMs: 3000, older: true}, pdpb.ProblemClockSkew, "look for delays"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			x := newClockRig(t)
-			x.config.Raft.Clock = func() uint64 { return x.nowMs + c.jumpMs }
-			for range 20 {
-				x.hear(c.peers, heartbeatEvery*x.config.TickEvery)
-				x.wantRefusal(x.send(putWithTTL("lock", 4*time.Second)), kvpb.Reason_REASON_BUSY, "confirms the clock")
-			}
-			x.wantProblem(c.problem, c.text)
-			x.must(putCall("plain", "v"))
-			c.peers.delayMs = 0
-			x.hear(c.peers, time.Second)
-			x.wantLockBy(x.nowMs + c.jumpMs)
-		})
+	const suspendedMs = 8000
+	x := newClockRig(t)
+	x.config.Raft.Clock = func() uint64 { return x.nowMs + suspendedMs }
+	for range 20 {
+		x.hear(heartbeats{aheadMs: suspendedMs, delayMs: 3000}, heartbeatEvery*x.config.TickEvery)
+		x.wantRefusal(x.send(putWithTTL("lock", 4*time.Second)), kvpb.Reason_REASON_BUSY, "confirms the clock")
 	}
+	x.wantProblem(pdpb.ProblemLinkSlow, "refuses writes that set an expiry")
+	x.must(putCall("plain", "v"))
+	x.hear(heartbeats{aheadMs: suspendedMs}, time.Second)
+	x.wantLockBy(x.nowMs + suspendedMs)
 }
 
 func TestTheRoundTripLeavesOutTheTimeUntilTheNextHeartbeat(t *testing.T) {
@@ -345,11 +334,8 @@ func TestStoresMeasureTheRoundTripOfTheirHeartbeats(t *testing.T) {
 // clockRig is a leader that hears the heartbeats of stores 2 and 3.
 type clockRig struct{ *txnRig }
 
-// heartbeats describes the clocks of those stores, the delay of their messages, and their release.
-type heartbeats struct {
-	aheadMs, delayMs uint64
-	older            bool
-}
+// heartbeats describes the clocks of those stores, and the delay of their messages.
+type heartbeats struct{ aheadMs, delayMs uint64 }
 
 func newClockRig(t *testing.T) clockRig {
 	x := clockRig{newTxnRig(t)}
@@ -361,10 +347,7 @@ func newClockRig(t *testing.T) clockRig {
 func (x clockRig) hear(p heartbeats, d time.Duration) {
 	for range d / x.config.TickEvery {
 		sentMs := x.nowMs - p.delayMs
-		m := &transport.Envelope{Clock: sentMs + p.aheadMs}
-		if !p.older {
-			m.Stamp, m.Echo = stampAt(sentMs), stampAt(sentMs)
-		}
+		m := &transport.Envelope{Clock: sentMs + p.aheadMs, Stamp: stampAt(sentMs), Echo: stampAt(sentMs)}
 		if w := x.workers[0]; w.ticks%heartbeatEvery == 1 {
 			for _, peer := range w.liveness.peers {
 				peer.silent = 0

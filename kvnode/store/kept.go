@@ -30,7 +30,7 @@ type KeptCopies struct {
 }
 
 // resume loads the list of kept copies at startup. If a copy's space no longer exists, resume removes the copy from
-// the list. That happens after an interrupted Discard, or after an older release has dropped the space as unused.
+// the list. That happens after an interrupted Discard.
 func (k *KeptCopies) resume() error {
 	records, err := k.store.config.Local.Kept()
 	if err != nil {

@@ -134,7 +134,7 @@ func TestADiscardKeepsWhatTheOthersAreNotKnownToHold(t *testing.T) {
 		c.eventually("the replica is gone", func() bool { return len(c.stores[id].Report()) == 0 })
 		name := c.expectKept(id, "key4")
 
-		// An earlier release drops the space at its start, and leaves the record.
+		// An interrupted Discard has dropped the space, and left the record.
 		e := c.stop(id).ProcessCrash()
 		c.must(e.DropSpace(e.Spaces()[1]))
 		c.start(id, e)

@@ -34,14 +34,9 @@ func TestAStoreServesReadsAndOnlyTheWritesOfTheStandbysEpoch(t *testing.T) {
 	}
 }
 
-func TestOnlyARouterThatAsksGetsTheSignsOfALoss(t *testing.T) {
+func TestTheAnswerToAModeHasTheSignsOfALoss(t *testing.T) {
 	x := newTxnRig(t)
-	if got := x.must(modeCall(kvpb.ModeKind_MODE_KIND_STANDBY, 1)).GetSetMode(); got.LossSigns != nil {
-		t.Errorf("an older router gets %v", got)
-	}
-	asking := modeCall(kvpb.ModeKind_MODE_KIND_STANDBY, 2)
-	asking.GetSetMode().WantsLossSigns = true
-	if got := x.must(asking).GetSetMode().LossSigns; got.GetTimeMs() == 0 || got.Resets != 0 || got.Recoveries != 0 {
+	if got := x.must(modeCall(kvpb.ModeKind_MODE_KIND_STANDBY, 1)).GetSetMode().LossSigns; got.GetTimeMs() == 0 || got.Resets != 0 || got.Recoveries != 0 {
 		t.Errorf("got %v", got)
 	}
 }

@@ -234,7 +234,7 @@ func writeDone(p *fsm.Proposal) {
 		r.respondToGate(response)
 		return
 	}
-	if mode := response.GetSetMode(); mode != nil && r.Call.GetSetMode().GetWantsLossSigns() {
+	if mode := response.GetSetMode(); mode != nil {
 		mode.LossSigns = r.replica.lossSigns(p.Outcome.Time)
 	}
 	r.respond(response)

@@ -28,8 +28,7 @@ type Refused struct {
 	Mutual bool
 
 	// witness identifies the peer that refused the handshake, and lists that peer's boots. The refused store uses it
-	// to check whether the peer runs on an old copy of its data directory. The field is nil if the peer runs release
-	// 0.5 or older.
+	// to check whether the peer runs on an old copy of its data directory. It is set together with OldCopy.
 	witness *peerpb.Welcome
 }
 

@@ -175,8 +175,8 @@ func (k *knownLife) noteHeartbeats(envelopes []Envelope) {
 	}
 }
 
-// checkLineage returns a *Refused if the peer runs on an old copy of its directory, and otherwise nil. Whatever the
-// exact cause, the reason code is STALE_BOOT or SECOND_NONCE, because older releases understand these two codes too.
+// checkLineage returns a *Refused if the peer runs on an old copy of its directory, and otherwise nil. The reason is
+// STALE_BOOT or SECOND_NONCE, and Refused.OldCopy has the exact cause.
 func checkLineage(store ident.StoreID, seen *metapb.BootMark, claim lineage.Claim) error {
 	err := lineage.Check(seen, claim)
 	old, ok := errors.AsType[*lineage.OldCopyError](err)
