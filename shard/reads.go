@@ -55,7 +55,7 @@ type round struct {
 	age    int // the ticks since the round began
 }
 
-func newReads(first uint64, timeout int) reads { return reads{next: first, timeout: timeout} }
+func newReads(timeout int) reads { return reads{next: 1, timeout: timeout} }
 
 func (q *reads) wantRound(leading uint64, renew bool) bool {
 	return leading != 0 && q.inFlight.number == 0 && (len(q.queued) > 0 || renew)

@@ -35,7 +35,7 @@ func (c *readCounter) send(m *raftmsg.Message) {
 
 // dropUnsent removes the context from a heartbeat response, unless this replica has sent that context in the
 // response's term. etcd-raft trusts the context. It would panic on a short one, and would let a high count confirm
-// future rounds.
+// future rounds (P-24).
 func (c *readCounter) dropUnsent(m *raftmsg.Message) {
 	if m.Type != raftpb.MsgHeartbeatResp {
 		return

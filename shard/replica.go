@@ -105,8 +105,8 @@ type Replica struct {
 	clock   leaderClock
 }
 
-// NewReplica starts a replica from a log and an applied position. Its proposals and read rounds are numbered from
-// "first". That value must exceed every number that this replica ID has used before.
+// NewReplica starts a replica from a log and an applied position. Its proposals are numbered from "first". That value
+// must exceed every number that this replica ID has used before.
 //
 // Set "resumed" if the replica has kept its ID over a restart. The replica then refuses to vote for an election
 // timeout plus one tick. A leader's read lease from before the restart may still rely on this refusal (P-13).
@@ -129,7 +129,7 @@ func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf fs
 	r.catchUps = CatchUps{replica: r}
 	r.fitness = Fitness{replica: r}
 	r.syncLag = SyncLag{replica: r, reports: map[uint64]followerReport{}}
-	r.reads = newReads(first, c.ElectionTicks)
+	r.reads = newReads(c.ElectionTicks)
 	r.lease = newLeasing(c.Lease, c.ElectionTicks)
 	r.votes = votes{recorded: log.HardState(), silence: c.ElectionTicks}
 	_, unapplied := log.Tail(applied)

@@ -68,7 +68,7 @@ func TestContractHeartbeatsCountTheReadsOfATerm(t *testing.T) {
 	}
 }
 
-// A leader trusts the context of a heartbeat response, so the product must check it first.
+// A leader trusts the context of a heartbeat response, so the product must check it first (P-24).
 func TestContractAReadCounterIsTrusted(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
