@@ -116,7 +116,7 @@ func TestAFileIsReadOrRefusedByName(t *testing.T) {
 
 // A member computes the checksum of whatever its disk returns.
 func TestADamagedPageUnderARightChecksumIsAnError(t *testing.T) {
-	var kvs []mvccpb.KeyValue
+	var kvs []*mvccpb.KeyValue
 	for i := range 500 {
 		kvs = append(kvs, key(fmt.Sprint(i), int64(2+i), 0))
 	}

@@ -186,7 +186,7 @@ func built(t *testing.T, fill func(put func(bucket string, key, value []byte))) 
 }
 
 // snapshotOf has the keys, which must be in the order of their revisions, and leases with their TTLs.
-func snapshotOf(t *testing.T, ttls map[int64]int64, kvs ...mvccpb.KeyValue) []byte {
+func snapshotOf(t *testing.T, ttls map[int64]int64, kvs ...*mvccpb.KeyValue) []byte {
 	return built(t, func(put func(string, []byte, []byte)) {
 		put(metaBucket, []byte(storageVersion), []byte("3.6.0"))
 		put(keyBucket, changeKey(1, 0), nil) // as after --bump-revision
@@ -200,6 +200,6 @@ func snapshotOf(t *testing.T, ttls map[int64]int64, kvs ...mvccpb.KeyValue) []by
 	})
 }
 
-func key(name string, revision, lease int64) mvccpb.KeyValue {
-	return mvccpb.KeyValue{Key: []byte(name), Value: []byte("v"), CreateRevision: 2, ModRevision: revision, Version: 3, Lease: lease}
+func key(name string, revision, lease int64) *mvccpb.KeyValue {
+	return &mvccpb.KeyValue{Key: []byte(name), Value: []byte("v"), CreateRevision: 2, ModRevision: revision, Version: 3, Lease: lease}
 }

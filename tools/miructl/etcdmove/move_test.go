@@ -312,7 +312,7 @@ func expectEqual(t *testing.T, step int64, got Compared) {
 
 func TestCompareFindsEachKindOfDifference(t *testing.T) {
 	c := newCluster(t)
-	ours := []mvccpb.KeyValue{
+	ours := []*mvccpb.KeyValue{
 		key("value", 5, 0), key("mod", 5, 0), key("create", 5, 0), key("version", 5, 0), key("lease", 5, 1), key("same", 5, 2),
 		key("surplus", 5, 1), key("ended there", 5, 3),
 	}

@@ -63,7 +63,7 @@ func (s large) read(_ context.Context, _ admin.Terminal, to *contents) error {
 	for i := range 128 {
 		kv := key(fmt.Sprint(i), 2, 0)
 		kv.Value = make([]byte, 1<<20)
-		if err := to.addKey(&kv); err != nil {
+		if err := to.addKey(kv); err != nil {
 			return err
 		}
 	}

@@ -188,8 +188,9 @@ func TestRequestsAndConnectionsAreBounded(t *testing.T) {
 func TestUnknownAndMalformedCallsAreRefused(t *testing.T) {
 	p := openPort(t, router.Config{})
 	p.wantStatus(p.conn.Invoke(t.Context(), "/etcdserverpb.KV/Guess", &pb.RangeRequest{}, &pb.RangeResponse{}), codes.Unimplemented, "unknown method")
-	// The first field of this message is a number, and that of a put is its key.
-	p.wantStatus(p.conn.Invoke(t.Context(), "/etcdserverpb.KV/Put", &pb.LeaseGrantRequest{TTL: 1}, &pb.PutResponse{}), codes.InvalidArgument, "malformed")
+	truncated := &pb.PutRequest{}
+	truncated.ProtoReflect().SetUnknown([]byte{1<<3 | 2, 5, 'k'}) // a key of five bytes
+	p.wantStatus(p.conn.Invoke(t.Context(), "/etcdserverpb.KV/Put", truncated, &pb.PutResponse{}), codes.InvalidArgument, "malformed")
 }
 
 func TestADeepTxnIsRefusedBeforeItIsDecoded(t *testing.T) {
