@@ -13,7 +13,6 @@ tls-require-role: true
 tls-client-auth: optional
 
 # The daemons share the machine's memory, and leave the rest to the system and its page cache.
-# Before a rollback to release 0.2, replace the percentages with sizes, such as 2GiB.
 pd:
   addr: 127.0.0.1:7510
   memory: 10%

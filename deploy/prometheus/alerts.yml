@@ -7,7 +7,7 @@ groups:
   - name: miruvor
     rules:
       - alert: MiruvorNeedsYou
-        expr: (max(miruvor_pd_findings_action_required) or max(miruvor_pd_findings)) > 0 # older releases have only the second
+        expr: max(miruvor_pd_findings_action_required) > 0
         for: 1m
         labels:
           alias: MiruvorActionRequired

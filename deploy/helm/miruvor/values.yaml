@@ -92,7 +92,6 @@ pd:
   cpu: 100m
   memory: 512Mi
   storage: {size: 4Gi, className: ""}
-  join: false # only for images of 0.5 and older
   config: {}
 
 store:

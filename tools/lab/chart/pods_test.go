@@ -178,10 +178,9 @@ func TestADriverWithAnEmptyVolumeJoins(t *testing.T) {
 	isolated(t, func(h *host) {
 		k, _ := install(h)
 		// The second driver can join only if the first one votes.
-		for _, step := range []struct{ pod, join string }{{"miruvor-pd-0", "false"}, {"miruvor-pd-2", "true"}} {
-			k.signalPod(step.pod, syscall.SIGKILL)
-			check(t, os.RemoveAll(k.claim(step.pod)))
-			k.configs = k.upgrade("--set=pd.join=" + step.join).configs
+		for _, name := range []string{"miruvor-pd-0", "miruvor-pd-2"} {
+			k.signalPod(name, syscall.SIGKILL)
+			check(t, os.RemoveAll(k.claim(name)))
 			k.startMissing()
 		}
 		k.pods["miruvor-pd-0"].awaitHealth()

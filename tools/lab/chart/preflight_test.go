@@ -85,7 +85,7 @@ func TestNoPodIsStoppedWhileAnEarlierOneIsDown(t *testing.T) {
 		k.configs = failed.configs // Helm has applied these, and failed at the StatefulSets
 		k.expectRefusals(failed, all...)
 
-		delete(k.configs, "miruvor-running") // chart 0.1.0 leaves no record
+		delete(k.configs, "miruvor-running") // a lost record turns no check off
 		k.expectRefusals(k.upgrade("--set=image.tag=next"), all...)
 	})
 }
@@ -98,7 +98,7 @@ func TestAWrongConfigurationIsRefusedBeforeAnyPodStops(t *testing.T) {
 			k.expectRefusals(render(t, "--set="+component+".config.log-level=loud"), "miruvor-"+component+" would not start")
 		}
 		k.expectRefusals(render(t, custom))
-		k.expectRefusals(render(t, "--set=pd.join=true", "--set-literal=router.config.audit-log=/data/${POD}.log"))
+		k.expectRefusals(render(t, "--set-literal=router.config.audit-log=/data/${POD}.log"))
 
 		k.withoutDaemons(render(t, small))
 		k.secrets["miruvor-tls"].Data["tls.key"] = []byte("damaged")

@@ -79,6 +79,7 @@ func serve(t *testing.T, r release) []string {
 func TestAnUpgradeKeepsSecretsAndPods(t *testing.T) {
 	t.Parallel()
 	before := render(t)
+	// With --reuse-values, the chart of 1.0.0-rc.4 passes pd.join on.
 	after := render(t, installed(t, before, "--set=store.replicas=5,router.replicas=3,pd.join=true")...)
 	delete(before.secrets, "miruvor-admin")
 	if !reflect.DeepEqual(before.secrets, after.secrets) {
@@ -275,12 +276,26 @@ func TestAnUpgradeRenewsTheCertificateWithTheSameAuthority(t *testing.T) {
 	}
 }
 
-func TestAnUpgradeOfAnOlderChartPassesOnlyTheDurabilityThatWasSet(t *testing.T) {
+func TestAnUpgradeCreatesDeletedStatefulSetsWithTheSameSecrets(t *testing.T) {
 	t.Parallel()
 	before := render(t)
-	annotations := before.sets["miruvor-store"].Annotations
-	clear(annotations)
-	annotations["miruvor/fixed"] = "shards=16,raft.log=memory,wal.sync=interval,pd.replicas=3,clusterDomain=cluster.local"
+	stopped := before
+	stopped.sets = nil
+	after := render(t, installed(t, stopped, "--set=router.replicas=3", "--no-hooks")...)
+	delete(before.secrets, "miruvor-admin") // it exists, so the upgrade leaves it alone
+	if !reflect.DeepEqual(before.secrets, after.secrets) {
+		t.Error("the secrets changed")
+	}
+	for _, name := range setNames {
+		if !reflect.DeepEqual(before.sets[name].Spec, after.sets[name].Spec) {
+			t.Errorf("%s returns with another specification", name)
+		}
+	}
+}
+
+func TestAnUpgradePassesOnlyTheDurabilityThatWasSet(t *testing.T) {
+	t.Parallel()
+	before := render(t)
 	for values, want := range map[string][]string{
 		"image.tag=next":                  nil,
 		"raft.log=disk,wal.sync=interval": {"raft-log: disk", "wal-sync: interval"},

@@ -32,13 +32,11 @@ needs two Sentinels that answer. Another one may have no room for a third. Takes
 {{- $values := get $.Values $component }}
 
 {{- $drivers := list }}
-{{- $etcdClients := list }}
 {{- $members := list }}
 {{- range until (int $.Values.pd.replicas) }}
   {{- $pod := printf "%s-pd-%d" (include "miruvor.name" $) . }}
   {{- $host := print $pod "." (include "miruvor.domain" $) }}
   {{- $drivers = append $drivers (print $host ":7510") }}
-  {{- $etcdClients = append $etcdClients (print $host ":7511") }}
   {{- $members = append $members (print $pod "=" $host ":7512") }}
 {{- end -}}
 
@@ -53,11 +51,7 @@ miruvor.yaml: |
     addr: 0.0.0.0:7510
     metrics-addr: 0.0.0.0:7513
     data-dir: /data/pd
-    {{- if $values.join }}
-    join: {{ toJson $etcdClients }}
-    {{- else }}
     initial-cluster: {{ toJson $members }}
-    {{- end }}
     admin-password-file: /etc/miruvor/admin/password
     shards: {{ $.Values.shards }}
     {{- /* A flag that differs from the settings of an existing cluster would be an issue in its health. */}}
@@ -100,17 +94,6 @@ profile.yaml: |
   {{- if eq $component "pd" }}
   password_file: /etc/miruvor/admin/password
   {{- end }}
-{{- end }}
-
-{{/*
-A new checksum restarts the pods. It ignores pd.join, which matters only to a driver with an empty
-volume, and is set while the other drivers must keep running. Takes (list $ component).
-*/}}
-{{- define "miruvor.configChecksum" -}}
-{{- $ := first . }}
-{{- $values := deepCopy $.Values.AsMap }}
-{{- $_ := set $values.pd "join" false }}
-{{- include "miruvor.files" (list (dict "Values" $values "Release" $.Release) (last .)) | sha256sum }}
 {{- end }}
 
 {{/* The values that an existing cluster cannot change. */}}

@@ -27,7 +27,7 @@ metadata:
   labels:
     {{- merge (include "miruvor.selector" . | fromYaml) ($values.podLabels | default dict) | toYaml | nindent 4 }}
   annotations:
-    {{- $own := dict "checksum/config" (include "miruvor.configChecksum" .) "prometheus.io/scrape" "true" "prometheus.io/port" (toString $ports.metrics) }}
+    {{- $own := dict "checksum/config" (include "miruvor.files" . | sha256sum) "prometheus.io/scrape" "true" "prometheus.io/port" (toString $ports.metrics) }}
     {{- mergeOverwrite $own ($values.podAnnotations | default dict) | toYaml | nindent 4 }}
 spec:
   {{- include "miruvor.podSettings" . | nindent 2 }}

@@ -28,7 +28,7 @@ kind: Secret
     helm.sh/resource-policy: keep
     {{- if not $existing }}
     helm.sh/hook: pre-install,pre-upgrade
-    # These let an older chart adopt the secret.
+    # These let a rollback adopt the secret, if its revision has it among its objects.
     meta.helm.sh/release-name: {{ quote .Release.Name }}
     meta.helm.sh/release-namespace: {{ quote .Release.Namespace }}
     {{- end }}

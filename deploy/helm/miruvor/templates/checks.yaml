@@ -44,9 +44,7 @@ is looked up, because Helm's user may lack the permission for a ClusterIssuer. A
 {{- end }}
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print $name "-store") }}
-  {{- /* Charts up to 0.4 wrote miruvor/fixed, which includes the durability. */}}
-  {{- $older := regexReplaceAll "(raft\\.log|wal\\.sync)=[a-z]*," (dig "metadata" "annotations" "miruvor/fixed" "" .) "" }}
-  {{- $fixed := dig "metadata" "annotations" "miruvor/created-with" $older . }}
+  {{- $fixed := dig "metadata" "annotations" "miruvor/created-with" "" . }}
   {{- if and $fixed (ne $fixed (include "miruvor.fixed" $)) }}
     {{- fail (printf "this cluster was created with %s: keep these values, or restore a backup into a new release" $fixed) }}
   {{- end }}

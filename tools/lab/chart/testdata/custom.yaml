@@ -5,7 +5,7 @@ tls: {existingSecret: our-tls, clientAuth: require}
 admin: {existingSecret: our-admin}
 service: {type: LoadBalancer, annotations: {internal: "true"}}
 etcd: {enabled: true, namespace: "010"}
-pd: {replicas: 5, join: true}
+pd: {replicas: 5}
 store:
   replicas: 6
   cpu: 2
