@@ -49,12 +49,9 @@ type Daemon struct {
 	Linked string
 	// Flags adds the daemon's own flags.
 	Flags func(*pflag.FlagSet)
-	// Essential and Obsolete sort the flags into groups for --help:
-	//   - Essential: the flags that most operators set. They are listed first, in this order.
-	//   - Obsolete: the flags that are accepted but ignored.
-	//
-	// All other flags are listed as tuning flags.
-	Essential, Obsolete []string
+	// Essential names the flags that most operators set. --help lists them first, in this order, and all others as
+	// tuning flags.
+	Essential []string
 	// Addresses names the flags that hold addresses. Their values are checked before Start is called.
 	Addresses Addresses
 	// Memory says how to divide the amount given by --memory among the parts of the daemon. The division happens
@@ -171,7 +168,6 @@ func (o *instance) commonFlags(f *pflag.FlagSet) {
 			"caches and buffers follow from it (default 100%)")
 	f.DurationVar(&o.timerSlack, "timer-slack", defaultTimerSlack,
 		"re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
-	f.Uint64("gc-headroom-bytes", 0, "these `bytes` have no effect; set $GOGC to collect garbage less often")
 	f.BoolVar(&o.printConfig, "print-config", false, "print the configuration as YAML, with the source of each value, and exit")
 	f.BoolVar(&o.common.MetricsReach.RemoteProfiles, "remote-profiles", false, "serve /debug/pprof to all clients of --metrics-addr, not only on loopback")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")

@@ -10,14 +10,10 @@ import (
 	"github.com/miruvor/miruvor/internal/text/input"
 )
 
-// These flags are common to all daemons. The output of --help lists the first set as essential, and the second as
-// obsolete.
-var (
-	commonEssential = []string{
-		"memory", "config", "print-config", "tls-cert", "tls-key", "tls-ca", "tls-require-role", "insecure", "log-level", "version", "help",
-	}
-	commonObsolete = []string{"gc-headroom-bytes"}
-)
+// commonEssential are the flags of all daemons that --help lists as essential.
+var commonEssential = []string{
+	"memory", "config", "print-config", "tls-cert", "tls-key", "tls-ca", "tls-require-role", "insecure", "log-level", "version", "help",
+}
 
 func groupHelp(root *cobra.Command, d Daemon) {
 	standard := root.UsageFunc()
@@ -33,7 +29,7 @@ func groupHelp(root *cobra.Command, d Daemon) {
 // printUsage prints the help with the flags in groups. Each heading starts with "Flags", because scripts/man-page and
 // the tests of the reference pages find the groups by that word.
 func (d Daemon) printUsage(cmd *cobra.Command) error {
-	var essential, tuning, obsolete pflag.FlagSet // these keep the order in which flags are added
+	var essential, tuning pflag.FlagSet // these keep the order in which flags are added
 	for _, name := range slices.Concat(d.Essential, commonEssential) {
 		f := cmd.Flags().Lookup(name)
 		if f == nil {
@@ -42,14 +38,11 @@ func (d Daemon) printUsage(cmd *cobra.Command) error {
 		essential.AddFlag(f)
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		switch {
-		case slices.Contains(d.Obsolete, f.Name), slices.Contains(commonObsolete, f.Name):
-			obsolete.AddFlag(f)
-		case essential.Lookup(f.Name) == nil:
+		if essential.Lookup(f.Name) == nil {
 			tuning.AddFlag(f)
 		}
 	})
-	_, err := fmt.Fprintf(cmd.OutOrStderr(), "Usage:\n  %s\n\nFlags:\n%s\nFlags for tuning and special cases:\n%s\nFlags that no longer have an effect:\n%s",
-		cmd.UseLine(), essential.FlagUsages(), tuning.FlagUsages(), obsolete.FlagUsages())
+	_, err := fmt.Fprintf(cmd.OutOrStderr(), "Usage:\n  %s\n\nFlags:\n%s\nFlags for tuning and special cases:\n%s",
+		cmd.UseLine(), essential.FlagUsages(), tuning.FlagUsages())
 	return err
 }

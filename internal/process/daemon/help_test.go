@@ -11,9 +11,9 @@ import (
 func helpOf(t *testing.T, args ...string) string {
 	t.Helper()
 	cmd := Command(Daemon{
-		Name: "testd", Short: "A daemon", Essential: []string{"zone", "addr"}, Obsolete: []string{"old"},
+		Name: "testd", Short: "A daemon", Essential: []string{"zone", "addr"},
 		Flags: func(f *pflag.FlagSet) {
-			for _, name := range []string{"addr", "buffers", "old", "zone"} {
+			for _, name := range []string{"addr", "buffers", "zone"} {
 				f.String(name, "", "a flag")
 			}
 		},
@@ -29,10 +29,10 @@ func helpOf(t *testing.T, args ...string) string {
 
 func TestHelpListsEachFlagOnceAndTheEssentialOnesFirst(t *testing.T) {
 	var outline []string
-	for _, m := range regexp.MustCompile(`(?m)^(Flags.*:)$|^ +(?:-\w, )?--(addr|buffers|old|zone|memory|cores) `).FindAllStringSubmatch(helpOf(t), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^(Flags.*:)$|^ +(?:-\w, )?--(addr|buffers|zone|memory|cores) `).FindAllStringSubmatch(helpOf(t), -1) {
 		outline = append(outline, m[1]+m[2])
 	}
-	const want = "Flags: zone addr memory Flags for tuning and special cases: buffers cores Flags that no longer have an effect: old"
+	const want = "Flags: zone addr memory Flags for tuning and special cases: buffers cores"
 	if got := strings.Join(outline, " "); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -39,10 +39,9 @@ func TestEachRuntimeSettingHasAFlag(t *testing.T) {
 		t.Skip("needs a kernel with timer slack (PR_GET_TIMERSLACK)")
 	}
 	for flags, want := range map[string]string{
-		"":                         "again=true slack=5000000",
-		"--gc-headroom-bytes=1MiB": "again=true slack=5000000", // it is still accepted
-		"--timer-slack=1ms":        "again=true slack=1000000",
-		"--timer-slack=0":          fmt.Sprintf("again=false slack=%d", inherited),
+		"":                  "again=true slack=5000000",
+		"--timer-slack=1ms": "again=true slack=1000000",
+		"--timer-slack=0":   fmt.Sprintf("again=false slack=%d", inherited),
 	} {
 		cmd := exec.Command(os.Args[0], strings.Fields(flags)...)
 		cmd.Env = append(os.Environ(), asDaemon+"=1")

@@ -30,8 +30,6 @@ var individualFlags = slices.Concat(
 	strings.Fields("admin-password-file initial-stores shards raft-log reads-lease wal-sync wal-sync-interval"),
 	// The repair of one daemon.
 	strings.Fields("alone copied-raft-log no-compactions restore-as"),
-	// Flags without effect.
-	strings.Fields("gc-headroom-bytes malloc-tuning"),
 )
 
 var (

@@ -20,7 +20,6 @@ func main() {
 		Linked:    rocks.Version(),
 		Flags:     o.flags,
 		Essential: []string{"data-dir", "pd", "addr", "advertise-addr", "metrics-addr", "label", "raft-log-dir", "router-config"},
-		Obsolete:  []string{"malloc-tuning"},
 		Addresses: daemon.Addresses{
 			Listen:   []string{"addr", "metrics-addr"},
 			Internal: []string{"addr"},

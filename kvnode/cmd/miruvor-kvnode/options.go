@@ -140,5 +140,4 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.RestoreAs, "restore-as", "",
 		"make this data directory, a volume snapshot, part of a new cluster; "+
 			"give all stores the same `name`, which no earlier restore has used; this cannot be undone")
-	f.Bool("malloc-tuning", false, "has no effect; accepted so that existing configurations keep working")
 }

@@ -112,14 +112,14 @@ func keepKeys(t *testing.T, r *targettest.Router, more ...string) string {
 	return regexp.MustCompile(`under (\S+)`).FindStringSubmatch(errOut)[1]
 }
 
-func TestSkipFillFillsUnlessKeysAreReused(t *testing.T) {
+func TestARunFillsUnlessKeysAreReused(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		r := targettest.NewRouter(t)
-		code, _, errOut := inMemory(short(r, "--skip-fill")...)
-		if code != 0 || !strings.Contains(errOut, "filling in spite of --skip-fill") || !strings.Contains(errOut, "deleted 50 keys") {
+		code, _, errOut := inMemory(short(r)...)
+		if code != 0 || !strings.Contains(errOut, "filled") || !strings.Contains(errOut, "deleted 50 keys") {
 			t.Errorf("exit code %d: %s", code, errOut)
 		}
-		code, _, errOut = inMemory(short(r, "--skip-fill", "--reuse", keepKeys(t, r))...)
+		code, _, errOut = inMemory(short(r, "--reuse", keepKeys(t, r))...)
 		if code != 0 || strings.Contains(errOut, "fill") {
 			t.Errorf("with --reuse: exit code %d: %s", code, errOut)
 		}

@@ -32,11 +32,10 @@ type runFlags struct {
 	connections int
 	wait        int
 
-	load     load.Config
-	parent   string // the flag --prefix
-	reuse    string
-	keep     bool
-	skipFill bool
+	load   load.Config
+	parent string // the flag --prefix
+	reuse  string
+	keep   bool
 
 	serverPIDs []int
 	json, html string
@@ -90,7 +89,6 @@ func (f *runFlags) add(s *pflag.FlagSet) {
 	s.IntVar(&c.KeyBytes, "key-size", 16, "`bytes` of a key, without the prefix; sizes near the limit of 4096 include it")
 	s.IntVar(&c.ValueBytes, "value-size", 100, "`bytes` of a value")
 	s.Uint64Var(&c.Seed, "seed", 1, "random seed for keys and operations")
-	s.BoolVar(&f.skipFill, "skip-fill", false, "has no effect: only --reuse skips writing the keys")
 
 	s.IntVar(&c.Callers, "callers", 64, "number of concurrent callers")
 	s.Float64Var(&c.Rate, "rate", 0, "`operations` due per second; 0 is a closed loop")
@@ -197,10 +195,6 @@ func outliveTerminal(ctx context.Context) (_ context.Context, stop func()) {
 // measure writes the keys, runs the load, and reports the result.
 func (f *runFlags) measure(ctx context.Context, l *load.Load, out, errOut io.Writer) error {
 	if f.reuse == "" {
-		if f.skipFill {
-			fmt.Fprintln(errOut, "warning: filling in spite of --skip-fill, because a new prefix has no keys; "+
-				"to use those of an earlier run, give it --keep, and this one --reuse")
-		}
 		begin := time.Now()
 		if err := l.Fill(ctx); err != nil {
 			return err

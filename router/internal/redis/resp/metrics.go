@@ -39,7 +39,6 @@ func (s *Server) Register(r prometheus.Registerer) {
 			"Times that the undeclared keys of waiting scripts were derived from an earlier call, and read in one step.",
 			s.runner.Predictions.Load),
 		// This metric is obsolete. It stays because it has been released, and dashboards may query it.
-		counter("script_scouting_passes", "Deprecated: always 0. Use miruvor_router_redis_script_predictions_total.", func() int64 { return 0 }),
 		gauge("blocked_clients", "Clients that wait in a blocking command.", s.waits.blocked.Load),
 		gauge("blocking_keys", "Keys for which clients wait in a blocking command.", s.waits.countKeys),
 		counter("empty_tries", "Times that a blocked client was woken and found nothing.", s.waits.emptyTries.Load),
