@@ -1,16 +1,12 @@
 # Alerts for a Miruvor cluster. docs/operations/monitoring.md has the remedies.
 #
-# Alert names never change, because routes and silences match them. Some alerts
-# have a clearer name in the label "alias": match either. A second rule with
-# that name would page twice for one cause.
+# Routes and silences match the names of alerts, so a new name needs a step in the changelog.
 groups:
   - name: miruvor
     rules:
-      - alert: MiruvorNeedsYou
+      - alert: MiruvorActionRequired
         expr: max(miruvor_pd_findings_action_required) > 0
         for: 1m
-        labels:
-          alias: MiruvorActionRequired
         annotations:
           summary: "{{ $value }} issues require action: run miructl cluster health"
       - alert: MiruvorShardsWithoutLeader
@@ -23,11 +19,9 @@ groups:
         for: 1m
         annotations:
           summary: "no placement driver leads: requests are served, but shards are not repaired"
-      - alert: MiruvorProcessAway
+      - alert: MiruvorInstanceDown
         expr: up{job=~"miruvor-.*"} == 0
         for: 1m
-        labels:
-          alias: MiruvorInstanceDown
         annotations:
           summary: "{{ $labels.job }} {{ $labels.instance }} does not answer"
       - alert: MiruvorLinkBroken
@@ -164,10 +158,8 @@ groups:
         for: 1m
         annotations:
           summary: "splits are given up repeatedly: miructl op history names the causes"
-      - alert: MiruvorRouterTurnsAway
+      - alert: MiruvorRouterOverloaded
         expr: sum by (instance, cause) (rate(miruvor_router_turned_away_total[1m])) > 1
         for: 2m
-        labels:
-          alias: MiruvorRouterOverloaded
         annotations:
           summary: "{{ $labels.instance }} answers BUSY {{ $value }} times a second: {{ $labels.cause }}"
