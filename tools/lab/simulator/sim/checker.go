@@ -243,7 +243,7 @@ func (x *Checker) committed(n *node, t *touched) {
 // checkState checks that all replicas have the same state at the same applied index.
 func (x *Checker) checkState(n *node, id ident.ShardID, s fsm.State) {
 	h := x.historyIn(id, s.Generation)
-	x.world.checkLevel("a stored state", s.Level)
+	x.world.checkState(s)
 	if x.versionBases[id] == nil {
 		x.versionBases[id] = map[uint64]bool{}
 	}

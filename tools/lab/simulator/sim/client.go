@@ -255,8 +255,7 @@ func (a *attempt) retry(d *kvpb.ErrorDetail) {
 	if d.GetReason() == kvpb.Reason_REASON_NOT_AN_INTEGER {
 		w.fail("%v: %s", o, d.Message)
 	}
-	lacksLevel := d.GetReason() == kvpb.Reason_REASON_UNIMPLEMENTED && (o.call != nil || o.built != nil)
-	if w.now-o.began > o.retryTimeout() || c.stopped || lacksLevel || (o.kind == scan && !w.pd.records[a.to-1].Serves()) {
+	if w.now-o.began > o.retryTimeout() || c.stopped || (o.kind == scan && !w.pd.records[a.to-1].Serves()) {
 		if a.open {
 			a.end(unknown)
 			return

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
@@ -193,11 +192,10 @@ func (w *World) mixCollections(p scenario) scenario {
 }
 
 // useCollections sometimes turns a simulated client's next operation into a request for a collection, and reports
-// whether it did. A few such requests are sent while the feature level is still too low, to check that the simulated
-// stores refuse them.
+// whether it did.
 func (c *client) useCollections(o *operation) bool {
 	w := c.world
-	if w.collections == nil || !w.collections.mixed || !w.odds(0.4) || (w.releases.level < level.Collections && w.odds(0.9)) {
+	if w.collections == nil || !w.collections.mixed || !w.odds(0.4) {
 		return false
 	}
 	o.call = w.collections.drawCall()

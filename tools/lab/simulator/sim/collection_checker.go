@@ -271,7 +271,7 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 		k.fail("operation %d of %v fails: %v %v", index, c, refusal, err)
 	case want.Effect != collection.Unchanged:
 		k.fail("operation %d of %v was acknowledged, and its change of %q is missing", index, c, key)
-	case reply.Checksum() != want.Reply.Checksum(): // an error's suffix depends on the level
+	case !bytes.Equal(reply, want.Reply):
 		k.fail("operation %d of %v has the reply %.200q, and version %d of %q gives %.200q", index, c, reply, version, key, want.Reply)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -50,13 +49,12 @@ func countStepBytes(w *World) int {
 	return 1
 }
 
-// checkCounters checks that each replica's counts of keys and bytes per namespace match its data. If the cluster's
-// feature level supports these counters, it first waits until all replicas have finished counting their existing
-// keys.
+// checkCounters checks that each replica's counts of keys and bytes per namespace match its data. It first waits
+// until all replicas have finished counting their existing keys.
 func checkCounters(w *World) {
 	incomplete := func(view engine.View) error {
 		counters, err := fsm.ReadCounters(view, &kvpb.CountersRequest{})
-		if err == nil && !counters.Complete && w.releases.level >= level.Counters {
+		if err == nil && !counters.Complete {
 			return fmt.Errorf("its counters are not complete %v after the last fault", settleTimeout)
 		}
 		return err

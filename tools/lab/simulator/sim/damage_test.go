@@ -120,7 +120,6 @@ func TestACopyWithAnUnreadableStateIsRebuilt(t *testing.T) {
 // and a seed would not repeat.
 func TestAKeptCopyIsNotTakenForAReplica(t *testing.T) {
 	runDamageScenes(t, func(s damageScene) {
-		s.finishUpgrade() // making room needs a verification, which the first feature levels lack
 		old := engine.Space(s.first.rows[targetShard].Space)
 		s.recoversFrom(s.nodes)
 		// The store finds its sealed copy unreadable before it joins the new generation, so it must keep that copy.

@@ -100,6 +100,7 @@ func (d *driver) due() []*metapb.Shard {
 	for _, s := range d.view.Due(now) {
 		next := proto.CloneOf(s)
 		next.Formation = d.view.Formation(ident.ShardID(s.Id), now)
+		next.Formation.Level = min(next.Formation.Level, uint32(d.pd.world.releases.ofNewShards))
 		next.Generation, next.Stores = next.Formation.Generation, nil
 		for _, m := range next.Formation.Members {
 			next.Stores = append(next.Stores, m.Store)

@@ -3,7 +3,6 @@ package sim
 import (
 	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -82,11 +81,10 @@ func (n *node) checkLogMove() {
 	}
 }
 
-// changesDurability reports whether this seed runs the scenario changeDurability. The answer depends on the run's
-// initial feature level, so call it before that level is raised.
+// changesDurability reports whether this seed runs the scenario changeDurability.
 func (w *World) changesDurability() bool {
 	s := &w.shape
-	return w.seed%2 == 0 && s.quorumLoss && !s.early && !s.moves && !s.splits && !s.bank && w.releases.level >= level.Durability
+	return w.seed%2 == 0 && s.quorumLoss && !s.early && !s.moves && !s.splits && !s.bank
 }
 
 // changeDurability changes the durability settings several times, and cuts the power of all machines at random points

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -251,9 +250,6 @@ func (c *consumer) caughtUp() bool {
 // checkConsumers checks that all simulated watches catch up with their shards after the last fault.
 func (w *World) checkConsumers() {
 	behind := func() int { return slices.IndexFunc(w.consumers, func(c *consumer) bool { return !c.caughtUp() }) }
-	if w.releases.level < level.Watch {
-		return
-	}
 	w.poll(settleTimeout, func() bool { return behind() < 0 })
 	if i := behind(); i >= 0 {
 		w.fail("a consumer of shard %v is at sequence %d, %v after the last fault", w.consumers[i].shard, len(w.consumers[i].seen), settleTimeout)
@@ -272,7 +268,7 @@ func (w *World) withConsumers(p scenario) scenario {
 	if !w.watched() {
 		return p
 	}
-	if w.releases.level >= level.Watch && !w.shape.splits && !w.shape.bank && !w.shape.early && !w.shape.moves && w.shape.replicas == 3 {
+	if !w.shape.splits && !w.shape.bank && !w.shape.early && !w.shape.moves && w.shape.replicas == 3 {
 		switch {
 		case w.quorumLoss() && w.odds(0.7):
 			p = scenario{name: "two recoveries", act: twoRecoveries}

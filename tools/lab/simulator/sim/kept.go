@@ -52,7 +52,7 @@ func (k *keptChecker) check(n *node, record *localpb.Kept) {
 	removed := p.conf.Left(ident.PeerID(n.rows[p.shard].GetPeer())) ||
 		(slices.ContainsFunc(p.conf.Departed, isOwn) && !slices.ContainsFunc(p.conf.Members(), isOwn))
 	overtaken := removed && p.installed > p.conf.Index
-	unprovable := w.recovered > 0 && (record.State.Unreadable || newReleases(w.seed).level < level.Repair)
+	unprovable := w.recovered > 0 && (record.State.Unreadable || w.releases.ofNewShards < level.Oldest)
 	if !k.forced && !unprovable && !overtaken {
 		w.fail("store %v keeps its copy of shard %d after ordinary faults, because %s", n.id, record.State.Shard, record.Reason)
 	}

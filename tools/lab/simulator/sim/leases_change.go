@@ -3,7 +3,6 @@ package sim
 import (
 	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
@@ -16,11 +15,10 @@ type leaseChanges struct {
 	planLost bool
 }
 
-// changesLeases reports whether this seed runs the scenario changeLeases. The choice depends on the cluster's initial
-// feature level, so call it before the run raises that level.
+// changesLeases reports whether this seed runs the scenario changeLeases.
 func changesLeases(w *World) bool {
 	s := &w.shape
-	return w.seed%4 == 3 && s.replicas == 3 && !s.quorumLoss && !s.early && w.releases.level >= level.Leases
+	return w.seed%4 == 3 && s.replicas == 3 && !s.quorumLoss && !s.early
 }
 
 func changeLeases(w *World) {

@@ -8,26 +8,35 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 // "releases" chooses the software release of each simulated store and driver. Half of the runs start at the newest
-// feature level. The other half start at the first level. There, each restart may upgrade or downgrade the restarted
-// process, until the cluster's level is raised.
+// feature level. The other half start at the floor. There, each restart may upgrade or downgrade the restarted
+// process, until the cluster's level is raised. In half of those, the shards begin below the floor.
 type releases struct {
 	// rng is separate from World.rng, so that drawing releases does not change the faults of a seed.
 	rng   *rand.Rand
 	level level.Level // the cluster's feature level, as stored in etcd
+	// ofNewShards is the highest level at which the first shards are formed. Below the floor, they stand for the data of
+	// an earlier release, and must rise before they serve (L22).
+	ofNewShards level.Level
 	// finishing is set once processes may start only with the newest release.
 	finishing bool
 }
 
 func newReleases(seed uint64) releases {
-	r := releases{rng: rand.New(rand.NewPCG(seed, 0x6c6576656c)), level: level.Newest}
+	r := releases{rng: rand.New(rand.NewPCG(seed, 0x6c6576656c)), level: level.Newest, ofNewShards: level.Newest}
 	if r.rng.IntN(2) == 0 {
-		r.level = level.First
+		r.level = level.Oldest
+		if r.rng.IntN(2) == 0 {
+			r.ofNewShards = level.First + level.Level(r.rng.IntN(int(level.Oldest-level.First)))
+		}
 	}
 	return r
 }
+
+func (r *releases) beginAtNewest() { r.level, r.ofNewShards = level.Newest, level.Newest }
 
 // next draws the highest feature level that a starting process supports. The result is never below the cluster's
 // level, because such a process would be refused at registration.
@@ -92,12 +101,20 @@ func (w *World) checkEntry(h command.Header, d command.Decoder) {
 	}
 }
 
-// shardsAtLevel reports whether every replica of every shard has reached the cluster's feature level.
-func (w *World) shardsAtLevel() bool {
+// checkState checks the level of a replica's state. Simulated shards begin empty, so one below the floor has no write (L22).
+func (w *World) checkState(s fsm.State) {
+	w.checkLevel("a stored state", s.Level)
+	if s.Level < level.Oldest && s.Sequence != 0 {
+		w.fail("a shard has applied a write at level %d, which is below the floor", s.Level)
+	}
+}
+
+// shardsAreAt reports whether every replica of every shard has reached a feature level.
+func (w *World) shardsAreAt(l level.Level) bool {
 	for _, id := range w.shardIDs() {
 		for _, m := range w.shape.members[id-1] {
 			for _, r := range w.nodes[m].reports() {
-				if r.Shard == uint64(id) && level.Of(r.Level) != w.releases.level {
+				if r.Shard == uint64(id) && level.Of(r.Level) < l {
 					return false
 				}
 			}

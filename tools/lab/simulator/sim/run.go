@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // Options configures a run.
@@ -84,6 +85,9 @@ func (w *World) runPhases(p scenario) {
 	}
 	if !w.shape.early && !w.until(formTimeout, func() bool { return w.pd.formed }) {
 		w.fail("the shards are not formed after %v", formTimeout)
+	}
+	if !w.shape.early && w.releases.ofNewShards < level.Oldest && !w.poll(settleTimeout, func() bool { return w.shardsAreAt(level.Oldest) }) {
+		w.fail("the shards have not risen to the floor after %v", settleTimeout)
 	}
 	for _, c := range w.clients {
 		w.after(w.between(0, 20*millisecond), c.next)
@@ -164,7 +168,7 @@ func (w *World) healAndCheck() {
 	if !w.until(availableTimeout, func() bool { return w.behind() == "" }) {
 		w.fail("%s, %v after the last fault", w.behind(), availableTimeout)
 	}
-	if !w.until(availableTimeout, w.shardsAtLevel) {
+	if !w.until(availableTimeout, func() bool { return w.shardsAreAt(w.releases.level) }) {
 		w.fail("a replica is below level %d, %v after the last fault", w.releases.level, availableTimeout)
 	}
 	if w.collections != nil {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -91,13 +90,10 @@ func splitScenarios() []scenario {
 	}
 }
 
-// splitAtRandom lets the drivers split random shards, once the cluster's feature level allows splits.
+// splitAtRandom lets the drivers split random shards.
 func splitAtRandom(w *World) {
 	w.checker.transfers = w.odds(0.3)
 	w.pd.moving = w.shape.moves
-	if !w.poll(settleTimeout, func() bool { return w.releases.level >= level.Split }) {
-		w.fail("the level is not raised after %v", settleTimeout)
-	}
 	w.advance(w.between(20*millisecond, 100*millisecond))
 	w.splits.random = true
 	w.pd.loss.enable()

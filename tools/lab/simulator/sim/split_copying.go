@@ -1,8 +1,6 @@
 package sim
 
 import (
-	"time"
-
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -11,9 +9,7 @@ import (
 
 // These scenarios disturb a split before the parent shard hands its keys to the children.
 
-func firstLevel(w *World, _ *shape) { w.releases.level = level.First }
-
-func delayRaise(w *World) { w.pd.newest().view.SetRaiseAfter(time.Hour) }
+func firstLevel(w *World, _ *shape) { w.releases.ofNewShards = level.First }
 
 // splitFromFirstLevel tests that record versions do not jump when a shard splits (S5). It uses a shard that was
 // created at the first feature level, where versions are derived from the generation. The children of a split get a
@@ -22,8 +18,7 @@ func splitFromFirstLevel(s *scene) {
 	c := newClient(s.World, 1000)
 	s.write(c, &operation{key: "1/old"})
 	before := c.known["1/old"].version
-	s.expect("the shard is at the first level", s.releases.level == level.First)
-	s.pd.newest().view.SetRaiseAfter(0)
+	s.expect("the versions derive from the generation", before>>48 == uint64(s.pd.generation(targetShard)))
 	s.castRoles()
 	s.begin()
 	s.awaitEnded()

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -19,14 +18,13 @@ import (
 type directedSplit struct {
 	name  string
 	shape func(w *World, s *shape) // shape, if set, adjusts the run's parameters before the cluster is created.
-	begin func(w *World)           // optional setup; runs before the shards' Raft groups start
 	act   func(s *scene)
 }
 
 func directedSplits() []directedSplit {
 	return []directedSplit{
 		{name: "split with power failure", shape: logOnDisk, act: splitWithPowerFailure},
-		{name: "split from level 1", shape: firstLevel, begin: delayRaise, act: splitFromFirstLevel},
+		{name: "split from level 1", shape: firstLevel, act: splitFromFirstLevel},
 		{name: "crash while copying", act: crashWhileCopying},
 		{name: "crash while following", act: crashWhileFollowing},
 		{name: "copies that differ", act: copiesThatDiffer},
@@ -75,7 +73,7 @@ func (d *directedSplit) reshape(w *World, s *shape) {
 }
 
 func (d *directedSplit) scenario(w *World) scenario {
-	return scenario{name: d.name, begin: d.begin, chaos: w.odds(0.15), act: func(w *World) {
+	return scenario{name: d.name, chaos: w.odds(0.15), act: func(w *World) {
 		s := &scene{World: w}
 		w.splits.withholds = s.withholds
 		d.act(s)
@@ -149,7 +147,7 @@ func (s *scene) awaitEnded() {
 func (s *scene) castRoles() {
 	s.advance(s.between(20*millisecond, 80*millisecond))
 	s.awaitReported("the shard may split", func() bool {
-		return s.releases.level >= level.Split && s.pd.newest().view.MaySplit(targetShard, s.wallTime()) == nil
+		return s.pd.newest().view.MaySplit(targetShard, s.wallTime()) == nil
 	})
 	s.leader, s.followers = s.roles()
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -128,7 +127,7 @@ func (s *shape) drawBank(w *World, p *bankScenario) {
 		s.speedUp()
 	}
 	if w.odds(0.8) || w.seed >= CollectionSeeds {
-		w.releases.level = level.Newest
+		w.releases.beginAtNewest()
 	}
 	s.faultDuration = 700 * millisecond
 	w.releases.finishing = true

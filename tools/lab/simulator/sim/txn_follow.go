@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/cut"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -52,7 +51,7 @@ type followerRound struct {
 const followerTimeout = 600 * millisecond
 
 // followed reports whether this run simulates "miructl backup follow".
-func (b *bank) followed() bool { return b.seed%5 < 2 && b.releases.level >= level.Deltas }
+func (b *bank) followed() bool { return b.seed%5 < 2 }
 
 // startFollower starts the continuous backup. It waits for the first, full backup, so that the incremental backups
 // cover all of the run's writes.

@@ -3,7 +3,6 @@ package sim
 import (
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
@@ -13,7 +12,7 @@ import (
 // The checker then finds any push that is missing or repeated. Sometimes the call compares a version, or ends with a
 // write that rolls it back.
 func (x *collections) pushInPieces(c *bankCall, k collectionKey) {
-	if x.bank == nil || x.releases.level < level.Large || x.length(k) >= longQueue {
+	if x.bank == nil || x.length(k) >= longQueue {
 		x.useQueue(c, k)
 		return
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -73,7 +72,7 @@ func (b *bank) usesRanges() bool { return b.seed%3 != 0 && b.collections == nil 
 func (b *bank) drawRangeCall() *bankCall {
 	r := pick(b.World, b.branch, b.till, b.accountRange(), b.noteRange())
 	switch x := b.rng.IntN(100); {
-	case x < 20 || b.releases.level < level.Ranges:
+	case x < 20:
 		return b.snapshotOf(r)
 	case x < 30:
 		return b.scanning(r)

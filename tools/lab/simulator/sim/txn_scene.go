@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/request"
@@ -60,7 +59,7 @@ func directed(name string, act func(s bankScene)) bankScenario {
 // on their stores, and no quorum is lost. There are two shards, which either share three stores or have one store
 // each.
 func calmBank(w *World, s *shape) {
-	w.releases.level = level.Newest
+	w.releases.beginAtNewest()
 	s.speedUp()
 	s.moves, s.quorumLoss, s.tinyLog, s.retain = false, false, false, 1<<20
 	s.shards, s.replicas, s.stores, s.members = 2, 3, 3, [][]int{w.rng.Perm(3), w.rng.Perm(3)}

@@ -82,7 +82,7 @@ func (x *cache) next() {
 	if x.base == nil {
 		for _, id := range b.shardIDs() {
 			if leader := b.leader(id); leader != nil {
-				b.askPage(leader, id, &kvpb.FeedPageRequest{WithCommits: true}, func(*kvpb.Response) {}) // starts the recording (F3)
+				b.askPage(leader, id, &kvpb.FeedPageRequest{}, func(*kvpb.Response) {}) // starts the recording (F3)
 			}
 		}
 	}
@@ -127,7 +127,7 @@ func (u *catchUp) follow(pins []cut.Pin, at *kvpb.FeedPosition) {
 	if at == nil {
 		at = u.base.cut.PinAt(pin.Hashes.First).Position
 	}
-	b.askPage(b.nodes[pin.Store-1], pin.Shard, &kvpb.FeedPageRequest{After: at, WithCommits: true}, func(r *kvpb.Response) {
+	b.askPage(b.nodes[pin.Store-1], pin.Shard, &kvpb.FeedPageRequest{After: at}, func(r *kvpb.Response) {
 		b.after(b.hop(), func() { u.receive(pins, r) })
 	})
 }

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -19,8 +18,8 @@ import (
 // verification tests the cluster's check that the replicas of a shard hold the same data (R49). Two replicas at the
 // same log index must have equal hashes, unless the simulator has corrupted one on purpose.
 //
-// The replicas are compared at the end of each run, if the feature level allows it. In some runs they are also
-// compared continuously during the random faults.
+// The replicas are compared at the end of each run. In some runs they are also compared
+// continuously during the random faults.
 type verification struct {
 	records map[ident.ShardID]*pdpb.VerifyRecord // what etcd stores about the comparison of each shard's replicas
 	digests map[digestPlace]*pdpb.VerifyReport
@@ -99,7 +98,7 @@ func (v *verification) observe(n *node, report *pdpb.VerifyReport) {
 // finish compares the replicas of every shard after the run's faults have ended. Some runs then corrupt one replica,
 // and expect the comparison to find it.
 func (v *verification) finish(w *World) {
-	if w.failure != "" || w.releases.level < level.Verify || w.pd.newest().dead || w.pd.newest().frozen {
+	if w.failure != "" || w.pd.newest().dead || w.pd.newest().frozen {
 		return
 	}
 	v.expect(w, "")
