@@ -17,6 +17,7 @@
 //	the effect of a command; of a Txn               package effect; package write has the steps for a new one
 //	size limits; the format of an entry             command/limits.go; command/codec.go
 //	commands and bytes per log entry                command/limits.go
+//	what each level up to the floor has brought     package internal/past
 //	the keys of a space; sessions and expiry        package keys; package fsm
 //	election and heartbeat ticks; a tick's length   config.go; kvnode/store/config.go
 //	Raft's options, message size and window         replica.go, limits.go

@@ -146,11 +146,11 @@ func TestBusyFollowersLearnTheReplicatedIndex(t *testing.T) {
 		t.Errorf("by appends a follower knows %d, want %d", got, want)
 	}
 	if want := []ident.PeerID{x.b, x.c, x.b, x.c}; !slices.Equal(heartbeats, want) {
-		t.Errorf("the heartbeats that earlier releases need go to %v, want %v", heartbeats, want)
+		t.Errorf("the kept heartbeats go to %v, want %v", heartbeats, want)
 	}
 	known := follower.replicated.index
 	follower.hear(raftmsg.Message{Type: raftpb.MsgApp, From: uint64(x.b), Term: 7})
 	if follower.replicated.index != known {
-		t.Errorf("an append of an earlier release changed the index to %d", follower.replicated.index)
+		t.Errorf("an append without the index changed the index to %d", follower.replicated.index)
 	}
 }

@@ -40,8 +40,8 @@ const (
 // This limit is for skipping unnecessary heartbeats (heartbeats.go).
 const (
 	// A busy leader skips heartbeats, because its appends do the same work. keptHeartbeatEvery makes it send every
-	// fifth heartbeat anyway, for followers that run an older release. Only heartbeats tell those followers which
-	// entries all members have, and so how far they may compact their logs.
+	// fifth heartbeat anyway, because only a heartbeat lets a follower notice that it has lost entries
+	// (CheckAcknowledged).
 	keptHeartbeatEvery = 5
 )
 

@@ -30,7 +30,7 @@ func (r *Replica) CheckAcknowledged(generation uint32, m *raftmsg.Message) error
 		return fmt.Errorf("the Raft log of shard %v ends at entry %d, but this store has acknowledged entry %d", r.shard, last, m.Commit)
 	}
 	// Check that this replica and the leader agree on the term of the entry at m.Commit. The leader sends its value
-	// in m.LogTerm. That field is zero if the leader has compacted the entry, or runs release 0.5 or older.
+	// in m.LogTerm. That field is zero if the leader has compacted the entry.
 	if own, err := r.log.Term(m.Commit); err == nil && m.Term == term && m.LogTerm != 0 && own != m.LogTerm {
 		return fmt.Errorf("entry %d of the Raft log of shard %v is of term %d, but this store has acknowledged one of term %d", m.Commit, r.shard, own, m.LogTerm)
 	}

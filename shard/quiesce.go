@@ -89,8 +89,7 @@ func (r *Replica) MayQuiesce(generation uint32, from, to ident.PeerID, state *Qu
 // LeaderWakeUp returns a message with which this follower can wake its quiesced leader. It reports false if there is
 // no leader to wake.
 //
-// The message must have no effect besides waking the leader. A pre-vote rejection is used, because it is harmless to
-// leaders of every release.
+// The message must have no effect besides waking the leader. A pre-vote rejection is used, because a leader ignores it.
 func (r *Replica) LeaderWakeUp() (raftmsg.Message, bool) {
 	basic := r.node.BasicStatus()
 	m := raftmsg.Message{Type: raftpb.MsgPreVoteResp, From: uint64(r.id), To: basic.Lead, Term: basic.Term, Reject: true}

@@ -7,9 +7,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
@@ -24,7 +24,7 @@ func putProposal() *fsm.Proposal {
 
 func TestABoundaryCommandIsAloneInItsEntryAndItsRun(t *testing.T) {
 	var w writes
-	raise := &fsm.Proposal{Command: command.Command{Kind: command.RaiseLevel, Number: int64(level.Replicated)}}
+	raise := &fsm.Proposal{Command: command.Command{Kind: command.RaiseLevel, Number: int64(past.Replicated)}}
 	w.queued = []*fsm.Proposal{putProposal(), putProposal(), raise, putProposal(), putProposal()}
 	var entries []*raftpb.Entry
 	var formats []byte

@@ -40,7 +40,7 @@ func (p *replicated) receive(m *raftmsg.Message) {
 	case m.Type == raftpb.MsgHeartbeat:
 		p.index = m.Index
 	// In an append, the field RejectHint carries the highest index that all members have received. Ignore a zero,
-	// which leaders of older releases send.
+	// which a delayed update of the commit index has (commitUpdates).
 	case m.Type == raftpb.MsgApp && m.RejectHint != 0:
 		p.index = m.RejectHint
 	}

@@ -125,7 +125,7 @@ func isResponseToLeader(m *raftmsg.Message) bool {
 }
 
 // The method "send" adds this follower's [followerReport] to a response to the leader. It stores each index plus 1,
-// because 0 means "not reported". Older releases always send 0.
+// because 0 means "not reported".
 func (l *SyncLag) send(m *raftmsg.Message) {
 	if !isResponseToLeader(m) {
 		return
@@ -137,9 +137,6 @@ func (l *SyncLag) send(m *raftmsg.Message) {
 }
 
 // The method "receive" records the [followerReport] in a response.
-//
-// Older releases report no index, and count as up to date. Otherwise an upgrade would block writes, because a
-// leader holds writes back while its followers lag.
 func (l *SyncLag) receive(m *raftmsg.Message) {
 	if !isResponseToLeader(m) {
 		return
@@ -155,12 +152,7 @@ func (l *SyncLag) receive(m *raftmsg.Message) {
 	l.reports[m.From] = report
 }
 
-func reportedIndex(field uint64) uint64 {
-	if field == 0 {
-		return math.MaxUint64
-	}
-	return field - 1
-}
+func reportedIndex(field uint64) uint64 { return max(field, 1) - 1 }
 
 func (l *SyncLag) forgetFormerMembers() {
 	members := l.replica.conf.Members()

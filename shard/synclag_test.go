@@ -28,18 +28,16 @@ func reportOf(follower, durable uint64) *raftmsg.Message {
 }
 
 func TestTheSyncLagIsTheAgeOfTheOldestWriteThatAMajorityLacks(t *testing.T) {
-	ofOldRelease := &raftmsg.Message{Type: raftpb.MsgAppResp, From: 3}
 	for name, c := range map[string]struct {
 		reports []*raftmsg.Message
 		// exceededFrom is the first time at which a limit of 1,000 ms is exceeded; zero for never.
 		exceededFrom uint64
 	}{
-		"no reports":                      {nil, 1001},
-		"one follower has synced":         {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 9)}, 1001},
-		"a learner does not count":        {[]*raftmsg.Message{reportOf(2, 20), reportOf(6, 20)}, 1001},
-		"two have synced the first":       {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 19)}, 1501},
-		"two have synced all":             {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 20)}, 0},
-		"an old release counts as synced": {[]*raftmsg.Message{reportOf(2, 20), ofOldRelease}, 0},
+		"no reports":                {nil, 1001},
+		"one follower has synced":   {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 9)}, 1001},
+		"a learner does not count":  {[]*raftmsg.Message{reportOf(2, 20), reportOf(6, 20)}, 1001},
+		"two have synced the first": {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 19)}, 1501},
+		"two have synced all":       {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 20)}, 0},
 	} {
 		lag := leaderOfFive()
 		for _, m := range c.reports {
@@ -73,8 +71,8 @@ func TestALeaderKnowsWhatAMajorityHasApplied(t *testing.T) {
 	want("the slower of two", 9)
 	report(raftmsg.Message{Type: raftpb.MsgAppResp, From: 3, Reject: true, RejectHint: 99}, 15)
 	want("a rejection reports nothing", 9)
-	lag.receive(&raftmsg.Message{Type: raftpb.MsgAppResp, From: 4})
-	want("an old release counts as up to date", 20)
+	report(raftmsg.Message{Type: raftpb.MsgAppResp, From: 4}, 25)
+	want("the slower of the quickest two", 20)
 }
 
 func TestOnlyALeaderHasASyncLagAndAnElectionDoesNotResetIt(t *testing.T) {

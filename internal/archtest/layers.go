@@ -13,7 +13,7 @@ var layers = [][]string{
 	{"proto", "internal"},
 	{
 		"router/internal/protocol", "router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "kvnode/iowait", "pd/phrase",
-		"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/etcd", "shard/effect",
+		"shard/internal", "shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/etcd", "shard/effect",
 		"shard/engine", "shard/raftmsg", "shard/raftlog", "shard/fsm",
 	},
 	{"shard"},
@@ -30,14 +30,15 @@ var layers = [][]string{
 var neighbours = map[string][]string{
 	"proto":            {"proto"},
 	"internal":         {"proto", "internal"},
-	"shard/collection": {"shard/collection/tree", "shard/collection/edit", "shard/collection/geo", "shard/number"},
-	"shard/command":    {"shard/partition", "shard/collection"},
-	"shard/effect":     {"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys"},
+	"shard/collection": {"shard/collection/tree", "shard/collection/edit", "shard/collection/geo", "shard/number", "shard/internal/past"},
+	"shard/command":    {"shard/partition", "shard/collection", "shard/internal/past"},
+	"shard/effect":     {"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/internal/past"},
 	"shard/engine/mem": {"shard/engine"},
 	"shard/fsmtest":    {"shard/write", "shard/request"},
 	"shard/keys":       {"shard/partition", "shard/collection"},
 	"shard/raftlog":    {"shard/engine", "shard/raftmsg"},
 	"shard/fsm": {
+		"shard/internal/past",
 		"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/etcd", "shard/effect", "shard/engine", "shard/raftlog",
 		"shard/raftmsg",
 	},

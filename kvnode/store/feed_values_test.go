@@ -22,7 +22,7 @@ func TestAShardKeepsValuesOnlyForAWhile(t *testing.T) {
 	x.must(putCall("k", "replaced"))
 
 	var c keys.Change
-	page := keys.Page{Bytes: ask(&kvpb.FeedPageRequest{After: now.Reached, WithCommits: true}).Changes}
+	page := keys.Page{Bytes: ask(&kvpb.FeedPageRequest{After: now.Reached}).Changes}
 	if err := page.Next(&c); err != nil || !now.MarksCommits || c.Remaining != 1 {
 		t.Fatalf("after %v, the first change is %+v: %v", now, c, err)
 	}

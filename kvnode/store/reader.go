@@ -209,7 +209,7 @@ func (r *Request) addShardState(response *kvpb.GetResponse) {
 func (r *Request) fill(record *keys.Record, chunks collection.Nodes, response *kvpb.GetResponse, ask *kvpb.GetRequest) error {
 	r.describe(record, response)
 	switch {
-	case ask.WithChunks && record.ServedInChunks(r.replica.level.load()):
+	case ask.WithChunks && record.ServedInChunks():
 		head := record.AsChunked()
 		response.Type, response.Value = kvpb.ValueType(head.Type), head.Value
 		return nil

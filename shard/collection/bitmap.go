@@ -61,22 +61,13 @@ func NewBitmap(value []byte, pause func() error) (result Result, err error) {
 	return result, err
 }
 
-// NeedsBitmaps reports whether a valid op needs level.Bitmaps.
+// NeedsBitmaps reports whether a valid op needs past.Bitmaps.
 func (op *Op) NeedsBitmaps() bool {
 	if op.Code == Load {
 		return parsePieceHeader(&decoder{rest: op.Arg(0)}).Type == Bitmap
 	}
 	read, written := op.reach()
 	return (op.Code.OnString() && op.Code > ApplyPatches) || max(read, written) > MaxValue
-}
-
-// NeedsBitmaps is [Op.NeedsBitmaps] for an encoded op.
-func NeedsBitmaps(encoded []byte) bool {
-	if code := CodeOf(encoded); code != Load && !code.OnString() {
-		return false
-	}
-	op, _ := ParseOp(encoded) // a malformed op is empty, and will be refused
-	return op.NeedsBitmaps()
 }
 
 // EditsText reports whether [Text.Run] executes an op on strings, given the type of its key. Otherwise the key holds a

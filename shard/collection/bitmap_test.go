@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // The random ops name bytes in a few pages at each of these places.
@@ -146,11 +147,11 @@ func TestOnlyTheDumpOfABitmapIsLoaded(t *testing.T) {
 		{length, {0, one}, {1, one}},
 		{length, {PageBytes, one}, {0, one}},
 	} {
-		if load(level.Bitmaps, patches...) != Invalid {
+		if load(past.Bitmaps, patches...) != Invalid {
 			t.Errorf("piece %d is accepted", i)
 		}
 	}
-	if load(level.Bitmaps, length) != 0 || load(level.Bitmaps-1, length) != Invalid {
+	if load(past.Bitmaps, length) != 0 || load(past.Bitmaps-1, length) != Invalid {
 		t.Error("a bitmap must be loaded exactly from its level on")
 	}
 }

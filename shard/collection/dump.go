@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // The ops that work on a collection of any type.
@@ -16,7 +16,7 @@ const (
 	Dump Code = 1
 	// Load restores a collection chunk by chunk. Args[0] holds one chunk of elements, as an encoded Piece. The first
 	// chunk replaces whatever the key holds. Until the last chunk is loaded, the only other ops allowed are Size and
-	// those that replace the key. From level.Large on, further Args may hold the next chunks.
+	// those that replace the key. From past.Large on, further Args may hold the next chunks.
 	Load Code = 2
 	// DumpStretches is like Dump, but returns only selected ranges of elements. Ints[0] is the offset at which to
 	// start. The remaining Ints are counts: how many elements to take, how many to skip, how many to take, and so on.
@@ -125,7 +125,7 @@ func beginsLoad(op *Op) bool {
 
 func loadPieces(c *call, op *Op) error {
 	pieces := op.Args
-	if c.level < level.Large {
+	if c.level < past.Large {
 		pieces = pieces[:1]
 	}
 	for i, piece := range pieces {

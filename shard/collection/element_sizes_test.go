@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 func TestRoughTrimmingKeepsLessThanABlockOfBytesTooMany(t *testing.T) {
@@ -13,10 +14,10 @@ func TestRoughTrimmingKeepsLessThanABlockOfBytesTooMany(t *testing.T) {
 		valueBytes int
 		kept       string
 	}{
-		{level.ElementSizes - 1, 20 << 10, "104"},
-		{level.ElementSizes, 20 << 10, "5"},
-		{level.ElementSizes, 1000, "8"},
-		{level.ElementSizes, 10, "104"},
+		{past.ElementSizes - 1, 20 << 10, "104"},
+		{past.ElementSizes, 20 << 10, "5"},
+		{past.ElementSizes, 1000, "8"},
+		{past.ElementSizes, 10, "104"},
 	} {
 		added, trimmed := fillStream(t, 0, nil), fillStream(t, 104, make([]byte, c.valueBytes))
 		added.stored.Level, trimmed.stored.Level = c.level, c.level
@@ -57,9 +58,9 @@ func TestAScanOfASmallCollectionHeedsCountIfAnElementIsLong(t *testing.T) {
 		for i := range 49 {
 			k.run(c.add(fmt.Appendf(nil, "%-*d", oneStepBytes, i)))
 		}
-		expectSteps(level.ElementSizes, "[49]")
+		expectSteps(past.ElementSizes, "[49]")
 		k.run(c.add(fmt.Appendf(nil, "%-*d", oneStepBytes+1, 49)))
-		expectSteps(level.ElementSizes, "[20 20 10]")
-		expectSteps(level.ElementSizes-1, "[50]")
+		expectSteps(past.ElementSizes, "[20 20 10]")
+		expectSteps(past.ElementSizes-1, "[50]")
 	}
 }

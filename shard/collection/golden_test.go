@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // Replicas of different releases must reply and store the same (C5). If a digest changes, so has the
@@ -29,7 +29,7 @@ func TestOpsReplyAndStoreAsAtLevel7(t *testing.T) {
 // The steps are so far apart that some fall into a burst, and others into a gap.
 func TestPruningStoresAsAtLevel12UntilItKeepsVersions(t *testing.T) {
 	k, digest := newKeyOfUsualNodes(t), sha256.New()
-	k.stored.Level = level.Pruning - 1
+	k.stored.Level = past.Pruning - 1
 	for batch := range 12 {
 		add := Op{Code: ZAdd}
 		for i := batch * 1000; i < (batch+1)*1000; i++ {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/number"
 )
 
@@ -210,7 +211,7 @@ func dumpHash(c *call, from uint64, add func(Element) bool) {
 }
 
 func loadHash(c *call, e Element) error {
-	expires := len(e) == 3 && c.level >= level.FieldExpiry
+	expires := len(e) == 3 && c.level >= past.FieldExpiry
 	if len(e) != 2 && !expires {
 		return invalid("an element of a hash is a field and a value")
 	}

@@ -77,7 +77,7 @@ const (
 func FirstFieldExpiry(body []byte) uint64 { return counterOf(body, firstExpiry) }
 
 // ExpiresFields reports whether an encoded op uses the expiry times of hash fields. For such an op, the feature level
-// must be at least level.FieldExpiry.
+// must be at least past.FieldExpiry.
 func ExpiresFields(encoded []byte) bool {
 	if code := CodeOf(encoded); code != Load {
 		return code >= HExpire && code <= HReap

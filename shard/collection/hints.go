@@ -2,11 +2,11 @@ package collection
 
 import (
 	"github.com/miruvor/miruvor/internal/glob"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
-// A hint is a flag that saves an op some work. A shard below level.Large ignores it, so the router must get the same
+// A hint is a flag that saves an op some work. A shard below past.Large ignores it, so the router must get the same
 // result either way.
 const (
 	// HScanNoValues lets HScan return empty values. HScanMatch allows that for the fields that do not match the pattern
@@ -19,7 +19,7 @@ const (
 	listLocated
 )
 
-func (c *call) hasHint(op *Op, hint uint32) bool { return op.Has(hint) && c.level >= level.Large }
+func (c *call) hasHint(op *Op, hint uint32) bool { return op.Has(hint) && c.level >= past.Large }
 
 // pageLen returns how many elements a page should have.
 func (c *call) pageLen(op *Op, most int64) int64 {

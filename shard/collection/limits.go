@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // The limits of one op (C11). They decide whether an op succeeds, and all replicas must agree on that. So changing a
@@ -14,7 +15,7 @@ import (
 const (
 	// MaxName bounds the length of a hash's field name, and of a member of a set or sorted set.
 	MaxName = MaxValue
-	// MaxShortName takes the place of MaxName below level.Large.
+	// MaxShortName takes the place of MaxName below past.Large.
 	MaxShortName = 64 << 10
 	// MaxField bounds a field's name and value together. They must fit into one Piece, in a reply and in an op, or the
 	// hash could not be backed up and restored.
@@ -36,7 +37,7 @@ var treeLimits = tree.Limits{
 	Reads: MaxNodes, Work: MaxWork,
 }
 
-// inlineKeyBytes is the longest key that a leaf holds itself, from level.Large on (C30). It is far above InlineBytes,
+// inlineKeyBytes is the longest key that a leaf holds itself, from past.Large on (C30). It is far above InlineBytes,
 // because finding a long key costs a further read, and usual jobs should not pay that.
 var inlineKeyBytes = threshold.Size{Normal: 4 << 10, Tiny: 256}
 
@@ -44,7 +45,7 @@ func checkNames(names ...[]byte) error { return checkNamesAt(level.Newest, names
 
 func checkNamesAt(l level.Level, names ...[]byte) error {
 	limit := MaxName
-	if l < level.Large {
+	if l < past.Large {
 		limit = MaxShortName
 	}
 	for _, name := range names {

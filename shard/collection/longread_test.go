@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 func TestALongReadThatTheCountDecidesIsRefusedWithoutReading(t *testing.T) {
@@ -30,7 +30,7 @@ func TestLocatedMatchesAreCheckedAndIgnoredBelowTheirLevel(t *testing.T) {
 		if result, err := Run(&op, s); err != nil || result.Refused != Invalid {
 			t.Errorf("%v: %q, %v", matches, result.Reply, err)
 		}
-		s.Level = level.Large - 1
+		s.Level = past.Large - 1
 		if result, err := Run(&op, s); err != nil || result.Reply.Decode().Int != 2 {
 			t.Errorf("safety violation: %v below its level: %q, %v", matches, result.Reply, err)
 		}

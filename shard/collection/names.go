@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // In a collection's B+tree, fields and members are ordered by a hash of their name (C3). Unlike names, hashes differ
@@ -19,7 +19,7 @@ const (
 	// oneStepElements is the collection size, in elements, up to which a scan ignores COUNT, as Redis does. The scan
 	// then returns the whole collection in one call, unless that exceeds maxStepBytes.
 	oneStepElements = 128
-	// oneStepBytes is the longest name or value in such a collection, from level.ElementSizes on (C43).
+	// oneStepBytes is the longest name or value in such a collection, from past.ElementSizes on (C43).
 	oneStepBytes = 64
 	// One call of HSCAN, SSCAN or ZSCAN stops after this many bytes or entries, whatever COUNT the client has given.
 	maxStepBytes   = 1 << 20
@@ -90,7 +90,7 @@ func (c *call) scanNames(prefix string, total, cursor, count uint64, visit func(
 // hasLongElement reports whether a name or a value at the ranks [from, to) exceeds oneStepBytes. The names start at
 // nameOffset in their keys.
 func (c *call) hasLongElement(from, to uint64, nameOffset int) bool {
-	if c.level < level.ElementSizes {
+	if c.level < past.ElementSizes {
 		return false
 	}
 	for e := range c.tree.Ascend(from, to) {

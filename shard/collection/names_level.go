@@ -3,7 +3,7 @@ package collection
 import "slices"
 
 // NeedsLargeSets reports whether an encoded op stores a field or member of over 64 KiB (C30), or is ZPrune (C31). Such
-// an op needs level.Large.
+// an op needs past.Large.
 func NeedsLargeSets(encoded []byte) bool {
 	if code := CodeOf(encoded); !code.Grows() || len(encoded) <= MaxShortName {
 		return code == ZPrune
@@ -12,7 +12,7 @@ func NeedsLargeSets(encoded []byte) bool {
 	return op.storesLargeName()
 }
 
-// HasLargeName reports whether an encoded [Piece] has a field or member that needs level.Large.
+// HasLargeName reports whether an encoded [Piece] has a field or member that needs past.Large.
 func HasLargeName(piece []byte) bool {
 	return len(piece) > MaxShortName && (&Op{Code: Load, Args: [][]byte{piece}}).storesLargeName()
 }

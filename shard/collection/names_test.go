@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 func newKeyOfUsualNodes(t *testing.T) *modelKey {
@@ -61,7 +61,7 @@ func TestLongMembersKeepTheirOrderBesideThoseOfAnOlderLevel(t *testing.T) {
 	for _, older := range []int{0, n / 2} {
 		k, members := newKeyOfUsualNodes(t), make([]string, n)
 		for i := range n {
-			k.stored.Level = level.Large
+			k.stored.Level = past.Large
 			if i < older {
 				k.stored.Level--
 			}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // Piece is a chunk of consecutive elements of a collection. The op Dump returns pieces, and the op Load takes them
@@ -88,7 +89,7 @@ func parsePieceAt(l level.Level, b []byte) (Piece, error) {
 		return Piece{}, invalid("the piece is malformed")
 	case p.Type == String:
 		return Piece{}, invalid("the piece is of %s, which is no collection of this release", p.Type)
-	case !p.Type.IsCollection(), p.Type == Bitmap && l < level.Bitmaps:
+	case !p.Type.IsCollection(), p.Type == Bitmap && l < past.Bitmaps:
 		return Piece{}, invalid("the piece is of type %d, which is no collection of this release", p.Type)
 	case n == 0 && !p.Last:
 		return Piece{}, invalid("only the last piece may be empty")

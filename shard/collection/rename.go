@@ -1,6 +1,9 @@
 package collection
 
-import "github.com/miruvor/miruvor/internal/level"
+import (
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
+)
 
 // Rename moves a collection and its expiry from the key Args[0] to the op's key. Both keys must have the same hash
 // (C28). It also moves a string that a job gets in chunks (C33).
@@ -31,10 +34,10 @@ func SourceOf(encoded []byte) []byte {
 // LevelOf returns the feature level that an encoded op needs.
 func LevelOf(encoded []byte) level.Level {
 	if CodeOf(encoded).OnString() {
-		return level.Large
+		return past.Large
 	}
 	if code := CodeOf(encoded); code == Rename || code == Footprint {
-		return level.Renames
+		return past.Renames
 	}
-	return level.Collections
+	return past.Collections
 }

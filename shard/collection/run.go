@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // Nodes reads the stored B+tree nodes of one collection. It returns an error if a node is missing.
@@ -82,7 +83,7 @@ type Result struct {
 // error means corrupt data, and wraps ErrCorrupt.
 func Run(op *Op, s Stored) (Result, error) {
 	result, err := run(op, s, &treeLimits)
-	if result.Refused != 0 && cmp.Or(s.Level, level.Newest) < level.NamedLimits {
+	if result.Refused != 0 && cmp.Or(s.Level, level.Newest) < past.NamedLimits {
 		result.Reply = result.Reply.withoutSuffix()
 	}
 	return result, err
@@ -144,7 +145,7 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 		return refused(err, 0)
 	}
 	defer c.tree.Close()
-	if c.level >= level.Large {
+	if c.level >= past.Large {
 		c.tree.LimitInlineKeys(inlineKeyBytes.Get())
 	}
 	before, entriesBefore := c.header, uint64(0)
@@ -199,7 +200,7 @@ func (c *call) commit(result *Result, keyExists bool) {
 	}
 	result.LayoutLevel = c.layoutLevel
 	if c.tree.AddedLongKey() {
-		result.LayoutLevel = max(result.LayoutLevel, level.Large)
+		result.LayoutLevel = max(result.LayoutLevel, past.Large)
 	}
 	if c.keepsVersion {
 		c.tree.Renumber()

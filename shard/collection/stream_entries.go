@@ -3,8 +3,8 @@ package collection
 import (
 	"math"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 const (
@@ -93,7 +93,7 @@ func (s stream) trim(op *Op) (removed uint64) {
 // trimStep returns how many entries make a block (C43). It judges by the newest entry, whose leaf XAdd has at hand.
 // Measuring the oldest entries would cost further reads, also in the many ops that remove nothing.
 func (s stream) trimStep() uint64 {
-	if s.level < level.ElementSizes {
+	if s.level < past.ElementSizes {
 		return blockEntries
 	}
 	size := s.tree.At(s.length() - 1).Size()

@@ -5,9 +5,9 @@ import (
 	"iter"
 	"strconv"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // claimAttempts limits how many pending entries one XAUTOCLAIM examines. The limit is claimAttempts multiplied by the
@@ -82,7 +82,7 @@ func (g *group) removePending(p pending) {
 // age is then 0. But one from before a reset of the time (R86) counts as old, or its entry could not be claimed.
 func (s stream) since(time int64) int64 {
 	age := int64(s.now) - time
-	if age < -MaxLeadMs && s.level >= level.Clocks {
+	if age < -MaxLeadMs && s.level >= past.Clocks {
 		return -age
 	}
 	return max(0, age)

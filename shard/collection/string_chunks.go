@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // Chunked is the type of the head of a large string whose bytes are stored in chunks (C32). The head holds only the
@@ -39,7 +40,7 @@ var (
 
 // WorthChunks reports whether a shard handles a string of this length in chunks.
 func WorthChunks(length int, at level.Level) bool {
-	return length > maxUnchunkedBytes.Get() && at >= level.Large
+	return length > maxUnchunkedBytes.Get() && at >= past.Large
 }
 
 // ChunkedHead returns the head of a string. It is a header without a tree, which no op on a collection accepts.

@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // The ops on strings (C33). A range is Ints[0] to Ints[1], both included, and a negative offset counts from the end.
@@ -26,7 +27,7 @@ const (
 	// ApplyPatches is built by PatchOp.
 	ApplyPatches
 
-	// The remaining ops need level.Bitmaps. StrLen returns the length. The others do what the commands of the log do
+	// The remaining ops need past.Bitmaps. StrLen returns the length. The others do what the commands of the log do
 	// for shorter strings.
 	StrLen
 	// SetBit sets the bit at the offset Ints[0] to Ints[1], and returns the old one.
@@ -102,7 +103,7 @@ func getRange(c *call, op *Op) error {
 		to = from
 	}
 	limit := MaxValue
-	if c.long || (c.large && c.level >= level.LongStrings) {
+	if c.long || (c.large && c.level >= past.LongStrings) {
 		limit = MaxLongString
 	}
 	if to-from > limit {

@@ -1,6 +1,6 @@
 package collection
 
-import "github.com/miruvor/miruvor/internal/level"
+import "github.com/miruvor/miruvor/shard/internal/past"
 
 // Usage estimates the total bytes of a collection's elements from its first few elements. It returns 0 if the key is
 // absent.
@@ -36,7 +36,7 @@ func estimateFootprint(c *call, op *Op) error {
 		c.reply.Null()
 	case c.text != nil:
 		c.reply.Count(uint64(c.text.size()))
-	case c.level < level.Clocks:
+	case c.level < past.Clocks:
 		return estimateUsage(c, op)
 	case op.Has(FootprintThorough):
 		c.reply.Count(c.sampleParts(thoroughFootprintWork))

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // skewedList returns a list whose first 400 elements are small.
@@ -33,7 +33,7 @@ func TestFootprintSamplesAllOfACollection(t *testing.T) {
 
 func TestFootprintRepliesAsOlderReplicasDoBelowItsLevel(t *testing.T) {
 	k := skewedList(t, 100, 32_000)
-	k.stored.Level = level.Repair
+	k.stored.Level = past.Repair
 	if got := k.run(Op{Code: Footprint, Flags: FootprintThorough}).Int; got != 500 {
 		t.Errorf("the estimate is %d", got)
 	}

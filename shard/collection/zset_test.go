@@ -11,8 +11,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/threshold"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 var (
@@ -242,7 +242,7 @@ func scoresFrom(low, high float64) []int64 { return []int64{FromFloat(low), From
 func TestTheWorkOnALargeSortedSetFollowsTheResult(t *testing.T) {
 	k := numberedMembers(t, 2000)
 	k.allowReads(200)
-	k.stored.Level = level.Large - 1
+	k.stored.Level = past.Large - 1
 	k.expectPlain(Op{Code: ZCount, Flags: ZByScore, Ints: scoresFrom(100, 1899)}, "1800")
 	k.expectPlain(Op{Code: ZCount, Flags: ZByLex, Args: argsOf("[0100", "(1900")}, "1800")
 	k.expectPlain(Op{Code: ZRank, Args: argsOf("1234")}, "1234")

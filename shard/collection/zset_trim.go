@@ -6,9 +6,9 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // A range of a sorted set is contiguous in the index by score, where its removal takes logarithmic time. In the index
@@ -28,7 +28,7 @@ const (
 	// other writes.
 	pruneHash
 	pruneSkip
-	burstEndMs // only below level.Pruning; see zset_trim_bursts.go
+	burstEndMs // only below past.Pruning; see zset_trim_bursts.go
 )
 
 const (
@@ -38,7 +38,7 @@ const (
 	eagerWork  = MaxWork / 4
 
 	// maxRebuiltNames refuses at once what would run for seconds and then exceed MaxWork. It matters only below
-	// level.Large.
+	// past.Large.
 	maxRebuiltNames = 1 << 18
 
 	// The pause before a ZPrune is prunePauseMs divided by the share of stale names, up to maxPrunePauseMs. So the
@@ -76,7 +76,7 @@ func (z zset) areFew(all ...ranks) bool {
 	for _, r := range all {
 		count += r.len()
 	}
-	if z.level < level.Large || count <= 1 {
+	if z.level < past.Large || count <= 1 {
 		return true
 	}
 	return count <= uint64(eagerNames.Get()) && z.fitInto(eagerBytes, all...)
@@ -96,7 +96,7 @@ func (z zset) removeWithNames(r ranks) {
 	// In sorted order, consecutive deletions find their nodes in the CPU's cache.
 	slices.SortFunc(removed, bytes.Compare)
 	for i, key := range removed {
-		if z.level >= level.Large && z.tree.Work() > eagerWork {
+		if z.level >= past.Large && z.tree.Work() > eagerWork {
 			z.addStale(uint64(len(removed)-i), lowest, highest)
 			return
 		}
@@ -126,7 +126,7 @@ func (z zset) addStale(count, lowest, highest uint64) {
 	at := z.endOfPause()
 	z.counters[pruneAtMs] = min(at, cmp.Or(z.counters[pruneAtMs], at))
 	z.beginBurst()
-	z.layoutLevel = level.Pruning
+	z.layoutLevel = past.Pruning
 }
 
 func (z zset) endOfPause() uint64 {
@@ -158,7 +158,7 @@ func (z zset) isStale(name tree.Entry) bool {
 func zsetPrune(c *call, _ *Op) error {
 	z := c.zset()
 	c.reply.Int(0)
-	c.keepsVersion = c.level >= level.Pruning
+	c.keepsVersion = c.level >= past.Pruning
 	if !z.hasStale() {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // These constants define the encoding of a log entry. Integers are uvarints unless noted. An entry consists of the
@@ -74,7 +75,7 @@ var ErrMalformed = errors.New("malformed entry")
 // AppendHeader begins a log entry. The caller must then append h.Count commands.
 func AppendHeader(b []byte, h Header) []byte {
 	if h.HistoryID != 0 {
-		h.Level = max(h.Level, level.Ancestry)
+		h.Level = max(h.Level, past.Ancestry)
 	}
 	format := byte(level.Of(h.Level)) + 1
 	b = append(b, format)
@@ -89,7 +90,7 @@ func AppendHeader(b []byte, h Header) []byte {
 	b = binary.AppendUvarint(b, h.First)
 	b = binary.AppendUvarint(b, h.Time)
 	b = binary.AppendUvarint(b, uint64(h.Count))
-	if h.Level >= level.Ancestry {
+	if h.Level >= past.Ancestry {
 		b = binary.LittleEndian.AppendUint32(b, h.HistoryID)
 	}
 	return b
@@ -240,7 +241,7 @@ func Decode(entry []byte) (Header, Decoder, error) {
 		Level: d.level(), Boundary: d.flags&boundaryBit != 0,
 	}
 	count := d.uvarint()
-	if h.Level >= level.Ancestry {
+	if h.Level >= past.Ancestry {
 		h.HistoryID = binary.LittleEndian.Uint32([]byte{d.byte(), d.byte(), d.byte(), d.byte()})
 	}
 	if count > MaxCommands || (h.Boundary && count != 1) || d.flags&^boundaryBit != 0 {
@@ -286,7 +287,7 @@ func (d *Decoder) command(c *Command) {
 	hasEpoch, hasFreeze := kind&epochBit != 0, kind&freezeBit != 0
 	kind &^= epochBit | freezeBit
 	*c = Command{Kind: kind, ReturnPrevious: flags&previousBit != 0, Atomic: flags&atomicBit != 0, Key: d.bytes()}
-	if c.ReturnPrevious && kind.HasBranches() && d.level() >= level.LimitStops {
+	if c.ReturnPrevious && kind.HasBranches() && d.level() >= past.LimitStops {
 		c.ReturnPrevious, c.StopsAtLimit = false, true
 	}
 	switch kinds[kind].operands {

@@ -5,8 +5,8 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 func TestCommandsOfCollectionsNeedTheirLevel(t *testing.T) {
@@ -18,10 +18,10 @@ func TestCommandsOfCollectionsNeedTheirLevel(t *testing.T) {
 		Step: &Step{Attempt: Attempt{ID: TxnID{1}}, ElseOthers: Others{HasOps: true}},
 	}
 	for _, c := range []Command{op, {Kind: Txn, Key: []byte{}, Writes: []Command{read}}, {Kind: Reclaim, Key: []byte{}, Value: k}, decide} {
-		if _, got, err := decode(encode(Header{Level: level.Collections}, []Command{c})); err != nil || !reflect.DeepEqual(got[0], c) {
+		if _, got, err := decode(encode(Header{Level: past.Collections}, []Command{c})); err != nil || !reflect.DeepEqual(got[0], c) {
 			t.Errorf("kind %d does not survive an entry: %v", c.Kind, err)
 		}
-		if _, _, err := decode(encode(Header{Level: level.Transactions}, []Command{c})); !errors.Is(err, ErrMalformed) {
+		if _, _, err := decode(encode(Header{Level: past.Transactions}, []Command{c})); !errors.Is(err, ErrMalformed) {
 			t.Errorf("kind %d at level 6: %v", c.Kind, err)
 		}
 	}

@@ -182,7 +182,7 @@ type Header struct {
 	Time  uint64
 	Count int
 	// HistoryID is a random number of the proposer's store, which no copy of that store repeats (F28). It needs
-	// level.Ancestry, and is zero in a shard below that level.
+	// past.Ancestry, and is zero in a shard below that level.
 	HistoryID uint32
 	// Level is the highest feature level that the entry's commands and its HistoryID need. It determines the entry's
 	// format. Zero means level.First.

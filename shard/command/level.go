@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // Level returns the lowest feature level that supports the command. The highest such level among a log entry's
@@ -16,35 +17,35 @@ func (c *Command) Level() level.Level {
 		return level.Of(uint64(c.Number))
 	}
 	if c.HeldUntil() != 0 {
-		return level.Deltas
+		return past.Deltas
 	}
 	needed := c.Kind.Level()
 	if c.WriterEpoch != 0 {
-		needed = level.Modes
+		needed = past.Modes
 	}
 	if c.FreezeID != 0 {
-		needed = level.Freezes
+		needed = past.Freezes
 	}
 	if s := c.Step; s != nil && (s.ThenOthers.HasOps || s.ElseOthers.HasOps) {
-		needed = max(needed, level.Collections)
+		needed = max(needed, past.Collections)
 	}
 	if c.Condition.OmitValue {
-		needed = max(needed, level.Large)
+		needed = max(needed, past.Large)
 	}
 	if c.IsFlush() {
 		needed = max(needed, level.Flushes)
 	}
 	if c.StopsAtLimit {
-		needed = max(needed, level.LimitStops)
+		needed = max(needed, past.LimitStops)
 	}
 	switch n := len(c.Writes); {
 	case n > MaxWideOps, n > MaxTxnOps && c.Kind != LargeTxn:
-		needed = max(needed, level.WideParts)
+		needed = max(needed, past.WideParts)
 	case n > MaxTxnOps:
-		needed = max(needed, level.WideTxns)
+		needed = max(needed, past.WideTxns)
 	}
 	if c.isLongPut() {
-		needed = max(needed, level.LongStrings)
+		needed = max(needed, past.LongStrings)
 	}
 	if c.Kind == Collection || c.Kind == CollectionRead {
 		needed = max(needed, collection.LevelOf(c.Value))
@@ -53,22 +54,6 @@ func (c *Command) Level() level.Level {
 		needed = max(needed, c.Writes[i].Level())
 	}
 	return needed
-}
-
-// DropHints clears the options that a store may ignore, if they need a higher level than the shard has. The command then
-// runs as on a store that does not know them (L12).
-func (c *Command) DropHints(at level.Level) {
-	c.StopsAtLimit = c.StopsAtLimit && at >= level.LimitStops
-	if at < level.Freezes && c.Kind != SetFreeze {
-		c.FreezeID = 0
-	}
-	if at >= level.Large {
-		return
-	}
-	c.Condition.OmitValue = false
-	for i := range c.Writes {
-		c.Writes[i].DropHints(at)
-	}
 }
 
 // Boundary reports whether the command must be the only command in its log entry (L5).

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // firstLevelCommands has every kind, guard and lifetime of the first level.
@@ -76,7 +77,7 @@ func TestSetBitNeedsTheSecondLevel(t *testing.T) {
 		if _, _, err := decode(encode(Header{Level: level.First}, []Command{c})); !errors.Is(err, ErrMalformed) {
 			t.Errorf("kind %d at level 1: %v", c.Kind, err)
 		}
-		if _, got, err := decode(encode(Header{Level: level.Replicated}, []Command{c})); err != nil || got[0].MinOutputSize() != MaxValue {
+		if _, got, err := decode(encode(Header{Level: past.Replicated}, []Command{c})); err != nil || got[0].MinOutputSize() != MaxValue {
 			t.Errorf("at level 2: %+v, %v", got, err)
 		}
 	}
@@ -90,10 +91,7 @@ func TestSetBitNeedsTheSecondLevel(t *testing.T) {
 func TestATransactionStopsAtALimitOnlyFromItsLevelOn(t *testing.T) {
 	c := Command{Kind: Txn, StopsAtLimit: true, Number: 1, Writes: []Command{{Kind: Read, Key: []byte("k"), ReturnPrevious: true}}}
 	_, got, err := decode(encode(Header{Level: c.Level()}, []Command{c}))
-	if err != nil || c.Level() != level.LimitStops || !got[0].StopsAtLimit || got[0].ReturnPrevious || !got[0].Writes[0].ReturnPrevious {
+	if err != nil || c.Level() != past.LimitStops || !got[0].StopsAtLimit || got[0].ReturnPrevious || !got[0].Writes[0].ReturnPrevious {
 		t.Errorf("%+v, %v", got, err)
-	}
-	if c.DropHints(level.LimitStops - 1); c.StopsAtLimit {
-		t.Error("a shard of a lower level keeps the flag")
 	}
 }

@@ -57,10 +57,9 @@ const (
 	MaxTxnOps = 65536
 	// MaxTxnKeys bounds the distinct keys of a transaction, and thus also the number of its shards. Routers check it.
 	MaxTxnKeys = 16384
-	// MaxWideOps bounds the operations and the keys of a LargeTxn once the feature level is at least level.WideTxns
-	// (X30). Below that level, MaxTxnOps and MaxTxnKeys apply.
+	// MaxWideOps bounds the operations and the keys of a wide transaction (X30).
 	MaxWideOps = 160 << 10
-	// MaxPartOps bounds the comparisons and operations of any transaction in one shard, from level.WideParts on (X50).
+	// MaxPartOps bounds the comparisons and operations of any transaction in one shard (X50).
 	// It has room to compare the key of each of MaxWideOps writes.
 	MaxPartOps = 2 * MaxWideOps
 	// MaxWideWork is how many bytes a transaction may process in a shard in which it compares a range. Other transactions

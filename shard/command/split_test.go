@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 func TestTheStepsOfASplitAreBoundariesOfTheFourthLevel(t *testing.T) {
@@ -13,7 +13,7 @@ func TestTheStepsOfASplitAreBoundariesOfTheFourthLevel(t *testing.T) {
 		entry := want.AppendTo(AppendHeader(nil, Header{Count: 1, Level: want.Level(), Boundary: want.Boundary()}))
 		h, d, err := Decode(entry)
 		var got Command
-		if err != nil || !d.Next(&got) || !reflect.DeepEqual(got, want) || h.Level != level.Split || !h.Boundary {
+		if err != nil || !d.Next(&got) || !reflect.DeepEqual(got, want) || h.Level != past.Split || !h.Boundary {
 			t.Errorf("%+v came back as %+v in %+v: %v, %v", want, got, h, err, d.Err())
 		}
 		for _, bad := range []Command{

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -38,7 +39,7 @@ func TestStepsKeepTheirBytesAndNeedTheSixthLevel(t *testing.T) {
 		"1b0000" + "00" + hex.EncodeToString(make([]byte, 21)) + "00000000" + "00" + "0000" + "0000" + "01" + attempt,
 	}
 	for i, c := range stepExamples() {
-		entry := encode(Header{Level: level.Transactions}, []Command{c})
+		entry := encode(Header{Level: past.Transactions}, []Command{c})
 		_, got, err := decode(entry)
 		if err != nil || hex.EncodeToString(c.AppendTo(nil)) != want[i] || hex.EncodeToString(got[0].AppendTo(nil)) != want[i] {
 			t.Errorf("kind %d is written as %x, want %s: %v", c.Kind, c.AppendTo(nil), want[i], err)
@@ -46,7 +47,7 @@ func TestStepsKeepTheirBytesAndNeedTheSixthLevel(t *testing.T) {
 		if size := len(c.AppendTo(nil)); size > c.Size() {
 			t.Errorf("kind %d has %d bytes, and a bound of %d", c.Kind, size, c.Size())
 		}
-		if _, _, err := decode(encode(Header{Level: level.Watch}, []Command{c})); !errors.Is(err, ErrMalformed) {
+		if _, _, err := decode(encode(Header{Level: past.Watch}, []Command{c})); !errors.Is(err, ErrMalformed) {
 			t.Errorf("kind %d at level 5: %v", c.Kind, err)
 		}
 		for end := range entry {
@@ -85,7 +86,7 @@ func TestInvalidStepsAreRefused(t *testing.T) {
 		}
 	}
 	most := Command{Kind: LargeTxn, Writes: slices.Repeat([]Command{read}, MaxTxnOps)}
-	if _, _, err := decode(encode(Header{Level: level.Transactions}, []Command{most})); err != nil {
+	if _, _, err := decode(encode(Header{Level: past.Transactions}, []Command{most})); err != nil {
 		t.Errorf("at the limit: %v", err)
 	}
 }
@@ -97,11 +98,11 @@ func TestMoreOperationsNeedAHigherLevel(t *testing.T) {
 		ops  int
 		want level.Level
 	}{
-		{TxnPrepare, MaxTxnOps, level.Transactions},
-		{TxnPrepare, MaxTxnOps + 1, level.WideParts},
-		{TxnDecide, MaxTxnOps + 1, level.WideParts},
-		{LargeTxn, MaxWideOps, level.WideTxns},
-		{LargeTxn, MaxWideOps + 1, level.WideParts},
+		{TxnPrepare, MaxTxnOps, past.Transactions},
+		{TxnPrepare, MaxTxnOps + 1, past.WideParts},
+		{TxnDecide, MaxTxnOps + 1, past.WideParts},
+		{LargeTxn, MaxWideOps, past.WideTxns},
+		{LargeTxn, MaxWideOps + 1, past.WideParts},
 	} {
 		if got := (&Command{Kind: c.kind, Writes: reads[:c.ops]}).Level(); got != c.want {
 			t.Errorf("%+v: level %d", c, got)

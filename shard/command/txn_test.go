@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 func txnParts() (compare, read, put Command) {
@@ -21,7 +21,7 @@ func TestATxnKeepsItsBytesAndNeedsTheThirdLevel(t *testing.T) {
 	if got := hex.EncodeToString(encode(Header{Level: txn.Level()}, []Command{txn})); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	if _, _, err := decode(encode(Header{Level: level.Replicated}, []Command{txn})); !errors.Is(err, ErrMalformed) {
+	if _, _, err := decode(encode(Header{Level: past.Replicated}, []Command{txn})); !errors.Is(err, ErrMalformed) {
 		t.Errorf("at level 2: %v", err)
 	}
 }
@@ -43,7 +43,7 @@ func TestMisplacedPartsOfATxnAreMalformed(t *testing.T) {
 		txn(1, Command{Kind: Compare, Key: put.Key}),
 		txn(1, Command{Kind: Tick}),
 	} {
-		if _, _, err := decode(encode(Header{Level: level.Txn}, []Command{c})); !errors.Is(err, ErrMalformed) {
+		if _, _, err := decode(encode(Header{Level: past.Txn}, []Command{c})); !errors.Is(err, ErrMalformed) {
 			t.Errorf("command %d: %v", i, err)
 		}
 	}

@@ -3,9 +3,9 @@ package effect
 import (
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -50,11 +50,11 @@ func (o *Outcome) LeftFields() bool {
 // a leader that runs an older release. That leader refuses the op as unknown when it applies the entry. Newer
 // replicas must refuse it too, or they would diverge.
 func (e *Evaluator) lacksOp(c *command.Command, op *collection.Op) bool {
-	if e.Store.Level() < level.Bitmaps && op.Code != collection.Load && op.NeedsBitmaps() {
+	if e.Store.Level() < past.Bitmaps && op.Code != collection.Load && op.NeedsBitmaps() {
 		return true
 	}
-	if e.Store.Level() < level.Large && op.Code != collection.Load && collection.NeedsLargeSets(c.Value) {
+	if e.Store.Level() < past.Large && op.Code != collection.Load && collection.NeedsLargeSets(c.Value) {
 		return true
 	}
-	return e.Store.Level() < level.FieldExpiry && op.Code != collection.Load && collection.ExpiresFields(c.Value)
+	return e.Store.Level() < past.FieldExpiry && op.Code != collection.Load && collection.ExpiresFields(c.Value)
 }

@@ -1,9 +1,9 @@
 package effect
 
 import (
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -20,7 +20,7 @@ func (e *Evaluator) runShort(c *command.Command, op *collection.Op, head *keys.R
 	if inJob {
 		short.Short = op.Code.Searches()
 	} else {
-		short.Short = s.Level >= level.Large && c.Number == 0 // an op with a checksum has had its fallback
+		short.Short = s.Level >= past.Large && c.Number == 0 // an op with a checksum has had its fallback
 	}
 	result, err := collection.Run(op, short)
 	if !result.Long || !inJob {
@@ -34,7 +34,7 @@ func (e *Evaluator) runShort(c *command.Command, op *collection.Op, head *keys.R
 func (e *Evaluator) search(c *command.Command, op *collection.Op, head *keys.Record, s collection.Stored) (collection.Result, error) {
 	locator := op.Locator()
 	reply, err := e.Searcher.Search(c.Key, &locator)
-	// The work of a search in the router counts as the op's, because a shard below level.Large repeats it.
+	// The work of a search in the router counts as the op's.
 	var local collection.Result
 	if reply == nil && err == nil {
 		local, err = collection.Run(&locator, s)

@@ -2,8 +2,8 @@ package effect
 
 import (
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // Etcds changes the records of a shard's etcds. That needs walks over ranges and the shard's number of recoveries, which
@@ -19,7 +19,7 @@ type Etcds interface {
 
 func (e *Evaluator) belongsToEtcd(key []byte) bool {
 	_, _, ok := keyspace.CutEtcd(key)
-	return ok && e.Etcds != nil && e.Store.Level() >= level.Etcd
+	return ok && e.Etcds != nil && e.Store.Level() >= past.Etcd
 }
 
 // etcd runs an Etcd command, or the removal of one of an etcd's records.

@@ -3,10 +3,10 @@ package effect
 import (
 	"cmp"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -46,7 +46,7 @@ func (e *Evaluator) edit(c *command.Command, before, stored *keys.Record, out *O
 			p.Data[0] |= 1 << shift
 		}
 		// As in Redis, WATCH sees no change if the bit has its value already.
-		changes = p.At >= old.Len() || p.Data[0] != was || e.Store.Level() < level.Split
+		changes = p.At >= old.Len() || p.Data[0] != was || e.Store.Level() < past.Split
 	default:
 		if len(c.Value) == 0 {
 			p.At, changes = 0, false

@@ -4,8 +4,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -187,7 +187,7 @@ func (e *Evaluator) silence(c *command.Command, o *Outcome) {
 	if !c.Quiet {
 		return
 	}
-	if !o.Applied && uint64(o.FailedOp) < uint64(len(o.Writes)) && e.Store.Level() >= level.Ranges {
+	if !o.Applied && uint64(o.FailedOp) < uint64(len(o.Writes)) && e.Store.Level() >= past.Ranges {
 		o.FailedBecause = o.Writes[o.FailedOp].Refusal
 	}
 	var reads []Outcome

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -26,7 +26,7 @@ const (
 // writes. Versions, terms and generations then repeat, but the history IDs of the leaders' stores do not. So a position
 // names the newest writer, and the shard remembers how far each writer has taken it.
 //
-// An Ancestry is immutable. It is nil below level.Ancestry, and all methods accept that.
+// An Ancestry is immutable. It is nil below past.Ancestry, and all methods accept that.
 type Ancestry struct {
 	// writers is never empty. The last one is the newest, and its last version is that of the shard.
 	writers []writer
@@ -107,7 +107,7 @@ func (h *History) Lacks(p *kvpb.FeedPosition) bool {
 	return p.Version > h.Version || h.Ancestry.Kinship(p) == Foreign
 }
 
-// Recoveries counts the shard's recoveries since it has reached level.Ancestry, with those of its parents. Neither a
+// Recoveries counts the shard's recoveries since it has reached past.Ancestry, with those of its parents. Neither a
 // split nor a raise of the versions changes the count.
 //
 // A recovery adds the generations that have passed since the last entry. So the count also rises above that of any
@@ -148,7 +148,7 @@ func (m *Machine) standbySwitches() uint64 {
 // writer only when it changes the version or begins a generation, so elections leave the position of an idle shard alone.
 // The entry that has raised the level has no history ID, and the next one takes its place.
 func (m *Machine) extendAncestry(historyID uint32, before versionCounter) {
-	if m.state.Level < level.Ancestry {
+	if m.state.Level < past.Ancestry {
 		return
 	}
 	old, now := m.feed.Ancestry, m.state.counter()

@@ -7,15 +7,15 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 func ancestryHarness(t rapid.TB) *harness {
 	h := splitHarness(t)
-	h.machine.state.Level, h.machine.state.VersionBase = level.Ancestry, versionOrigin
+	h.machine.state.Level, h.machine.state.VersionBase = past.Ancestry, versionOrigin
 	h.lead(1, command.Command{Kind: command.Tick})
 	return h
 }
@@ -113,7 +113,7 @@ func TestAPositionIdentifiesAHistory(t *testing.T) {
 	})
 }
 
-// Older releases of miructl drop the history ID.
+// A stored backup chain or resume token may have such a position.
 func TestAPositionWithoutAnIDEndsWithItsGeneration(t *testing.T) {
 	h := ancestryHarness(t)
 	h.lead(1, anyPut)
@@ -132,7 +132,7 @@ func TestAPositionWithoutAnIDEndsWithItsGeneration(t *testing.T) {
 
 func TestAnIdleShardGetsAHistoryIDAfterItsLevelIsRaised(t *testing.T) {
 	h := splitHarness(t)
-	h.lead(0, command.Command{Kind: command.RaiseLevel, Number: int64(level.Ancestry)})
+	h.lead(0, command.Command{Kind: command.RaiseLevel, Number: int64(past.Ancestry)})
 	before := h.position()
 	h.lead(7, command.Command{Kind: command.Tick})
 	if after := h.position(); before.HistoryId != 0 || after.HistoryId != 7 || !h.continues(before) {

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -21,7 +21,7 @@ import (
 
 func listHarness(t *testing.T) *harness {
 	h := splitHarness(t)
-	h.machine.state.Level = level.Collections
+	h.machine.state.Level = past.Collections
 	return h
 }
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -20,7 +20,7 @@ import (
 // stops at a locked range.
 func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	limit, bytesLeft := int(c.Number), math.MaxInt
-	if c.WriterEpoch != 0 && m.state.Level >= level.Spread { // Only clients are promised that a whole step is atomic.
+	if c.WriterEpoch != 0 && m.state.Level >= past.Spread { // Only clients are promised that a whole step is atomic.
 		bytesLeft = maxDeletedBytes
 	}
 	end, locked := c.Value, m.firstLock(c.Key, c.Value)

@@ -4,17 +4,17 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // C11: a thousand deletions could otherwise each take a step of reaping in one entry.
 func TestNoFieldIsReapedBeyondTheBudgetOfAnEntry(t *testing.T) {
 	h := newHarness(t)
 	h.now = 100
-	h.machine.state.Level = level.FieldExpiry
+	h.machine.state.Level = past.FieldExpiry
 	h.large(1, false)
 	words := [][]byte{[]byte("a"), nil, []byte("b"), nil}
 	h.do(opOf(command.Collection, "h", collection.Op{Code: collection.HSet, Args: words}),

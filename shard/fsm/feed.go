@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -117,7 +117,7 @@ func (m *Machine) record(writes []write) {
 		limit = maxRecordBytes
 		version++
 		change := writes[i].change()
-		if m.state.Level >= level.WholeCommits {
+		if m.state.Level >= past.WholeCommits {
 			change.Remaining = remaining
 		}
 		remaining--

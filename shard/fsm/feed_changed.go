@@ -38,7 +38,7 @@ func (p Pinned) ReadChanged(q PageQuery, room func(bytes int) bool) (*kvpb.ScanP
 	if !p.History.Recording || q.After < p.History.Floor {
 		return nil, ErrHistoryGone
 	}
-	q.MaxBytes, q.WithCommits = changedHistoryBytes, true
+	q.MaxBytes = changedHistoryBytes
 	history, err := readPage(p.View, &p.History, &q)
 	if err != nil {
 		return nil, err

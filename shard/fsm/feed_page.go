@@ -19,16 +19,14 @@ type PageQuery struct {
 	MaxBytes   int
 	Hint       uint64 // Hint is the number of the history record at which the previous page ended. It saves a search.
 	Generation uint32 // the generation of the replica that serves the page
-	// WithCommits is false for a router that cannot decode keys.Change.Remaining and keys.Change.Kept.
-	WithCommits bool
-	Filter      *keys.Filter
+	Filter     *keys.Filter
 }
 
 // QueryOf turns a request for a page of the change history into a PageQuery. The generation is that of the replica
 // which serves the request. r.After must be set.
 func QueryOf(r *kvpb.FeedPageRequest, generation uint32) PageQuery {
 	q := PageQuery{After: r.After.Version, Hashes: partition.Whole, MaxBytes: maxPageBytes, Hint: r.Hint, Generation: generation}
-	q.WithCommits, q.Filter = r.WithCommits, FilterOf(r)
+	q.Filter = FilterOf(r)
 	if r.Range != nil {
 		q.Hashes = partition.Range{First: partition.Hash(r.Range.First), Last: partition.Hash(r.Range.Last)}
 	}
@@ -136,12 +134,7 @@ func copyChanges(page *keys.Page, r *historyRecord, q *PageQuery, upTo uint64) (
 		if version <= q.After || !q.Filter.Selects(c.Key) || (q.Hashes != partition.Whole && !q.Hashes.Contains(partition.Of(c.Key))) {
 			continue
 		}
-		encoded = encoded[:len(encoded)-len(rest)]
-		if !q.WithCommits && c.NeedsNewRouter() {
-			c.Remaining, c.Kept = 0, 0
-			encoded = keys.AppendChange(nil, &c, keys.MaxChangeValue)
-		}
-		page.Add(version, encoded)
+		page.Add(version, encoded[:len(encoded)-len(rest)])
 	}
 	return version, nil
 }

@@ -11,16 +11,16 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
 func recordingHarness(t rapid.TB) *harness {
 	h := newHarness(t)
-	h.machine.state.Level, h.now = level.Watch, 1000
+	h.machine.state.Level, h.now = past.Watch, 1000
 	h.applyAlone(command.Command{Kind: command.FeedSet, Number: 1})
 	h.commit()
 	return h

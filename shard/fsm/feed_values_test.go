@@ -11,6 +11,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -21,7 +22,7 @@ func keepValues(on int64) command.Command {
 
 func keepingHarness(t rapid.TB) *harness {
 	h := newHarness(t)
-	h.machine.state.Level, h.now = level.WholeCommits, 1000
+	h.machine.state.Level, h.now = past.WholeCommits, 1000
 	h.do(keepValues(1))
 	h.commit()
 	return h
@@ -32,9 +33,9 @@ func atomicBatch(writes ...command.Command) command.Command {
 }
 
 // describeChanges commits, and lists each change after a version as its Remaining and the length of its kept value.
-func (h *harness) describeChanges(after uint64, withCommits bool) (described string) {
+func (h *harness) describeChanges(after uint64) (described string) {
 	h.commit()
-	got, err := ReadPage(h.view, h.machine.feed.History, PageQuery{After: after, Hashes: partition.Whole, MaxBytes: maxPageBytes, WithCommits: withCommits})
+	got, err := ReadPage(h.view, h.machine.feed.History, PageQuery{After: after, Hashes: partition.Whole, MaxBytes: maxPageBytes})
 	h.must(err)
 	for page := (keys.Page{Bytes: got.Changes}); len(page.Bytes) > 0; {
 		var c keys.Change
@@ -46,22 +47,20 @@ func (h *harness) describeChanges(after uint64, withCommits bool) (described str
 	return described
 }
 
-// F23. Older routers cannot skip the new fields, and ignore the flag of a last change.
+// F23.
 func TestEachCommandOfAnEntryIsACommit(t *testing.T) {
 	for _, c := range []struct {
-		level       level.Level
-		withCommits bool
-		want        string
+		level level.Level
+		want  string
 	}{
-		{level.WholeCommits, true, "1/0 3/0 2/0 1/0 1/0 "},
-		{level.WholeCommits, false, "1/0 0/0 0/0 1/0 1/0 "},
-		{level.WholeCommits - 1, true, "0/0 0/0 0/0 0/0 0/0 "},
+		{past.WholeCommits, "1/0 3/0 2/0 1/0 1/0 "},
+		{past.WholeCommits - 1, "0/0 0/0 0/0 0/0 0/0 "},
 	} {
 		h := recordingHarness(t)
 		h.machine.state.Level = c.level
 		start := h.machine.state.Version()
 		h.do(putOf("a", 1), atomicBatch(putOf("a", 100), putOf("b", 1), putOf("c", 1)), putOf("a", 1))
-		if got := h.describeChanges(start, c.withCommits); got != c.want {
+		if got := h.describeChanges(start); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}
@@ -74,7 +73,7 @@ func TestValuesAreKeptWhileTheShardIsToldTo(t *testing.T) {
 	replace := putOf("k", largeValueBytes+1)
 	replace.ReturnPrevious = true
 	h.do(putOf("k", 32), putOf("k", 33), putOf("k", largeValueBytes), replace, atomicBatch(replace, replace), keepValues(0), putOf("k", 40))
-	if got, want := h.describeChanges(start, true), "1/0 1/33 1/65536 1/65537 2/65537 1/65537 1/0 "; got != want {
+	if got, want := h.describeChanges(start), "1/0 1/33 1/65536 1/65537 2/65537 1/65537 1/0 "; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	if value, err := ReadKeptValue(h.view, 1, start+1); value != nil || err != nil {
@@ -105,7 +104,7 @@ func TestKeptValuesAreTrimmedApartFromTheHistory(t *testing.T) {
 		plan, err := h.machine.PlanValuesTrim(step.beforeMs, step.keepBytes)
 		h.must(err)
 		h.do(command.Command{Kind: command.FeedTrimValues, Number: int64(plan.Below)})
-		if got := h.describeChanges(start, true); got != step.want {
+		if got := h.describeChanges(start); got != step.want {
 			t.Errorf("%+v: got %s", step, got)
 		}
 	}

@@ -1,9 +1,9 @@
 package fsm
 
 import (
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // admit checks a command against the shard's mode and gates (B12, G1). It returns zero if the command may run, and
@@ -12,7 +12,7 @@ import (
 // The check runs when the command is applied, so no outdated router or delayed request can bypass it. The caller
 // checks for retries first, so the retry of an applied write still gets its stored outcome.
 func (m *Machine) admit(c *command.Command) (why effect.Refusal, reply string) {
-	if c.IsRecall() && m.state.Level >= level.Spread {
+	if c.IsRecall() && m.state.Level >= past.Spread {
 		return effect.NotRecalled, ""
 	}
 	if m.state.Gates == "" {

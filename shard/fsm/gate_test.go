@@ -3,9 +3,9 @@ package fsm
 import (
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 const gatedPrefix = "{__ns:shop__}"
@@ -104,7 +104,7 @@ func TestOnlyAJobsRangeDeletionEndsAfterAMegabyte(t *testing.T) {
 	for unflushed := range 1 << 4 {
 		for epoch, want := range []effect.Outcome{{Deleted: 4}, {Deleted: 2, ResumeKey: gatedPrefix + "c"}} {
 			h := stepHarness(t)
-			h.machine.state.Level = level.Spread
+			h.machine.state.Level = past.Spread
 			var puts [2][]command.Command
 			for i, name := range "abcd" {
 				put := command.Command{Kind: command.Put, Key: []byte(gatedPrefix + string(name)), Value: make([]byte, maxDeletedBytes/2)}

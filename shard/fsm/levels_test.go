@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
@@ -15,7 +16,7 @@ func putProposal() *Proposal {
 }
 
 func raiseProposal() *Proposal {
-	return &Proposal{Command: command.Command{Kind: command.RaiseLevel, Number: int64(level.Replicated)}}
+	return &Proposal{Command: command.Command{Kind: command.RaiseLevel, Number: int64(past.Replicated)}}
 }
 
 // runOf is the next entry of m, with one proposal, in at least the format of a level.
@@ -32,7 +33,7 @@ func TestTheStateDecidesWhetherAnEntryHasEffect(t *testing.T) {
 		refusal  effect.Refusal
 		format   byte // of the state afterwards
 	}{{putProposal(), effect.AboveLevel, 2}, {raiseProposal(), 0, 3}, {putProposal(), 0, 3}} {
-		if err := m.Apply(runOf(m, level.Replicated, step.proposal)); err != nil {
+		if err := m.Apply(runOf(m, past.Replicated, step.proposal)); err != nil {
 			t.Fatal(err)
 		}
 		if got, format := step.proposal.Outcome.Refusal, m.State().encode()[0]; got != step.refusal || format != step.format {

@@ -99,7 +99,7 @@ const (
 
 // These limits apply to the expiry times that are set back with the shard's time (time_redate.go).
 const (
-	// maxRedatedTTLMs is long enough for locks and rate limits. It applies below level.TimeJumps.
+	// maxRedatedTTLMs is long enough for locks and rate limits. It applies below past.TimeJumps.
 	maxRedatedTTLMs = 60 * 60 * 1000
 	// maxRedatedBytes bounds the values that one command rewrites, apart from its last one.
 	maxRedatedBytes = 256 << 10

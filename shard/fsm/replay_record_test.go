@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -55,7 +56,7 @@ func (r *recorder) nextID() uint64 { return uint64(len(r.log) + 1) }
 func (r *recorder) propose(commands ...command.Command) {
 	r.t.Helper()
 	h := command.Header{Proposer: 1, First: r.nextID() << 10, Time: r.now() + 1 + r.aheadMs, Count: len(commands)}
-	if r.machine.State().Level >= level.Ancestry {
+	if r.machine.State().Level >= past.Ancestry {
 		h.HistoryID = 0xabc
 	}
 	var proposals []*fsm.Proposal

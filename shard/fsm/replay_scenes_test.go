@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -36,18 +37,18 @@ func (r *recorder) playScenes() {
 		r.send(flush)
 		r.propose(command.Command{Kind: command.TxnFinish, Step: &command.Step{Attempt: flush.Step.Attempt, Hash: 2, Commit: true}})
 	}
-	if r.level == level.WideTxns || r.level == level.WideParts {
+	if r.level == past.WideTxns || r.level == past.WideParts {
 		r.playWideTransactions()
 	}
 	r.playLongNames()
 	r.playStandby()
-	if r.level >= level.Bitmaps {
+	if r.level >= past.Bitmaps {
 		r.playLongStrings()
 	}
-	if r.level >= level.Large-1 && r.level <= level.Pruning {
+	if r.level >= past.Large-1 && r.level <= past.Pruning {
 		r.playLargeRemoval()
 	}
-	if r.level == level.Large-1 || r.level == level.Large {
+	if r.level == past.Large-1 || r.level == past.Large {
 		r.playLongOps()
 	}
 }
@@ -248,7 +249,7 @@ func (r *recorder) playStandby() {
 	setMode := func(kind command.ModeKind, epoch uint64) {
 		r.propose(command.Command{Kind: command.SetMode, Value: command.Mode{Kind: kind, Epoch: epoch}.AppendTo(nil)})
 	}
-	if r.level >= level.Modes {
+	if r.level >= past.Modes {
 		r.propose(put("copy 1", filler(1<<20)), put("copy 2", "2"))
 	}
 	setMode(command.Standby, 1)
@@ -278,7 +279,7 @@ func (r *recorder) playLargeRemoval() {
 func (r *recorder) playLongOps() {
 	r.send(op("searched", collection.RPush, 0, nil, slices.Repeat([]string{filler(250)}, 20_000)...))
 	r.send(op("searched", collection.LRem, 0, []int64{0}, "absent"))
-	if r.level < level.Large { // Such a removal is expensive, yet must leave no stale names.
+	if r.level < past.Large { // Such a removal is expensive, yet must leave no stale names.
 		r.addMembers("large leaves", names(260, 63<<10))
 		r.send(op("large leaves", collection.ZRemRangeByRank, 0, []int64{0, 129}))
 	}

@@ -9,9 +9,9 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -49,7 +49,7 @@ func (h *harness) drawHistory(t *rapid.T) {
 func TestEveryChildGoesOnWithTheHistoryOfItsParent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := splitHarness(t)
-		h.machine.state.Level = level.Watch
+		h.machine.state.Level = past.Watch
 		h.applyAlone(command.Command{Kind: command.FeedSet, Number: rapid.SampledFrom([]int64{1, 1, 0}).Draw(t, "on")})
 		h.drawHistory(t)
 		h.commit()

@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -84,7 +85,7 @@ func divisible(c *command.Command) bool { return c.Kind == command.Batch && !c.A
 // batch is then retried, each child shard gets only its own share of the writes. The hashes let the child pick the
 // matching results from the stored outcome.
 func appendHashes(outcome []byte, c *command.Command, l level.Level) []byte {
-	if l < level.Split || !divisible(c) {
+	if l < past.Split || !divisible(c) {
 		return outcome
 	}
 	outcome[0] |= outcomeHashes
@@ -107,7 +108,7 @@ func parseRetry(stored []byte, retry *command.Command, l level.Level) effect.Out
 	if len(stored) > 0 && stored[0]&outcomeAttempt != 0 {
 		return effect.Outcome{Refusal: effect.SessionExpired}
 	}
-	if l < level.Split || !divisible(retry) || len(stored) == 0 {
+	if l < past.Split || !divisible(retry) || len(stored) == 0 {
 		return parseOutcome(stored, retry)
 	}
 	out, writes := splitOutcome(stored)
@@ -115,7 +116,7 @@ func parseRetry(stored []byte, retry *command.Command, l level.Level) effect.Out
 	case len(writes) <= len(retry.Writes):
 		return parseOutcome(stored, retry)
 	// Here the retry has fewer writes than the original batch, because the shard has split. Picking their results
-	// requires the stored key hashes, which are missing below level.Split. Without the hashes, report the outcome as
+	// requires the stored key hashes, which are missing below past.Split. Without the hashes, report the outcome as
 	// unknown.
 	case stored[0]&outcomeHashes == 0:
 		return effect.Outcome{Refusal: effect.SessionExpired}

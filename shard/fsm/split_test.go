@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -20,7 +21,7 @@ const middle = Cut(1<<31 - 1)
 
 func splitHarness(t rapid.TB) *harness {
 	h := txnHarness(t)
-	h.machine.state.Level = level.Split
+	h.machine.state.Level = past.Split
 	h.machine.changed = true // so that the configuration is stored
 	return h
 }
@@ -142,7 +143,7 @@ func TestVersionsContinueInAChild(t *testing.T) {
 }
 
 func TestAChildAnswersTheRetryOfItsPartOfABatch(t *testing.T) {
-	for _, stored := range []level.Level{level.Txn, level.Split} {
+	for _, stored := range []level.Level{past.Txn, past.Split} {
 		h := splitHarness(t)
 		h.machine.state.Level = stored
 		whole := command.Command{Kind: command.Batch, Session: command.Session{Client: 1, Sequence: 1, FirstSent: h.now}}
@@ -150,7 +151,7 @@ func TestAChildAnswersTheRetryOfItsPartOfABatch(t *testing.T) {
 			whole.Writes = append(whole.Writes, command.Command{Kind: command.Increment, Key: fmt.Append(nil, i%8), Number: int64(i + 1)})
 		}
 		first := h.applyAlone(whole)
-		h.machine.state.Level = level.Split
+		h.machine.state.Level = past.Split
 		for child := range Children {
 			part, want := whole, effect.Outcome{Applied: true}
 			part.Writes = nil
@@ -159,7 +160,7 @@ func TestAChildAnswersTheRetryOfItsPartOfABatch(t *testing.T) {
 					part.Writes, want.Writes = append(part.Writes, w), append(want.Writes, first.Writes[i])
 				}
 			}
-			if stored < level.Split {
+			if stored < past.Split {
 				want = effect.Outcome{Refusal: effect.SessionExpired}
 			}
 			if got := h.child().applyAlone(part); !reflect.DeepEqual(got, want) {

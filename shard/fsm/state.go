@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
@@ -220,12 +221,12 @@ func parseConfiguration(b []byte) (Configuration, error) {
 // Bootstrap writes the state and Raft configuration with which a replica begins a generation. Existing data in the
 // space stays.
 //
-// From level.Counters on, a shard scans its data once, to count the keys and bytes of each namespace (R55). If the
+// From past.Counters on, a shard scans its data once, to count the keys and bytes of each namespace (R55). If the
 // shard has that level and has never had a write, Bootstrap marks the scan as done.
 func Bootstrap(b engine.Batch, space engine.Space, s State, c Configuration) error {
 	b.Put(space, keys.State, s.encode())
 	b.Put(space, keys.Configuration, c.encode())
-	if s.Sequence == 0 && s.Level >= level.Counters {
+	if s.Sequence == 0 && s.Level >= past.Counters {
 		putCursor(b, space, keys.CountedAll)
 	}
 	return nil

@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -19,7 +19,7 @@ import (
 // of jumps and the fields of each, the number of early expiries and the fields of each.
 const timelineFormat = 1
 
-// Timeline is what a shard remembers of its time, from level.TimeJumps on, to report the harm of wrong clocks (R87).
+// Timeline is what a shard remembers of its time, from past.TimeJumps on, to report the harm of wrong clocks (R87).
 //
 // When the time jumps, a shard cannot tell clocks that have stepped ahead from a pause in its writes. So it notes
 // each jump, and whether data has expired across it. Once an entry carries an earlier time again, the jumps that
@@ -66,7 +66,7 @@ func (m *Machine) editTimeline() *Timeline {
 // noteEntryTime must be called before the shard takes an entry's time.
 func (m *Machine) noteEntryTime(ms uint64) {
 	switch {
-	case m.state.Level < level.TimeJumps:
+	case m.state.Level < past.TimeJumps:
 	case ms >= m.state.Time+minJumpMs:
 		m.editTimeline().addJump(jump{fromMs: m.state.Time, toMs: ms})
 	case m.timeline.LacksEarlyExpiry(m.state.Time, ms):
@@ -200,7 +200,7 @@ func (m *Machine) flushTimeline(b engine.Batch) {
 // inheritTimeline gives the timeline to a child of a split. The child counts its redated keys anew, so that the
 // parent's are not counted twice.
 func (m *Machine) inheritTimeline(b engine.Batch, child engine.Space) {
-	if m.state.Level >= level.TimeJumps {
+	if m.state.Level >= past.TimeJumps {
 		t := *m.timeline
 		t.Redating = Redating{Pending: t.Redating.Pending}
 		b.Put(child, keys.Timeline, t.encode())

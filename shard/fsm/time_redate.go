@@ -5,18 +5,18 @@ import (
 	"math"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
 // Redating is the pass that follows a [TimeReset], and sets back the expiries that were computed from the wrong time
 // (R86). Otherwise a lock that was taken then would last until the clocks get there.
 //
-// From level.TimeJumps on, a record says when its TTL started. No TTL can have started in the future, so such a TTL
+// From past.TimeJumps on, a record says when its TTL started. No TTL can have started in the future, so such a TTL
 // starts anew. That never ends it early, whatever the clocks have done, because it really started before the present.
-// All other expiries stay. Below that level, see [TimeReset.awaitsRedating].
+// All other expiries stay. The entries of lower levels follow [TimeReset.redate].
 type Redating struct {
 	Pending bool
 	// Changed counts the keys whose TTL has started anew.
@@ -31,7 +31,7 @@ func (r Redating) Left() uint64 { return r.expiring - min(r.expiring, r.Changed)
 // dateExpiry stores with a write how long its TTL is, and redates an expiry that the write carries over. nowMs is the
 // time by which the write runs, so the key stays alive for the rest of its transaction.
 func (m *Machine) dateExpiry(c *effect.Change, nowMs, shardMs uint64) {
-	if m.state.Level < level.TimeJumps {
+	if m.state.Level < past.TimeJumps {
 		m.state.LastReset.redate(c, nowMs)
 		return
 	}
@@ -71,9 +71,6 @@ func (m *Machine) endRedating(fromMs uint64) (applied bool) {
 // nothing to do for now. Call it only when all applied writes have been committed to the engine.
 func (m *Machine) PlanRedating(cursor []byte) (c *command.Command, next []byte, err error) {
 	reset := m.state.LastReset
-	if m.state.Level < level.TimeJumps {
-		return m.searchRedating(cursor, reset.FromMs+1, keys.AppendExpiry(nil, reset.lastRedatedMs()+1, nil))
-	}
 	// A transaction that was prepared in the wrong time starts its TTLs there, and could do so behind the cursor.
 	if slices.ContainsFunc(m.txns.table.parts, func(p *Part) bool { return p.PreparedMs > m.state.Time }) {
 		return nil, keys.AppendExpiry(nil, reset.ToMs, nil), nil
@@ -117,9 +114,9 @@ func (m *Machine) searchRedating(cursor []byte, firstMs uint64, end []byte) (c *
 		if kind := m.state.Gates.Of(key).Kind; kind == command.GateLoading || kind == command.GateMoved {
 			continue
 		}
-		if expiry, awaits := m.redatedExpiry(&r); awaits {
+		if r.StartMs() > m.state.Time && m.state.Mode.Kind != command.Standby {
 			writes = append(writes, command.Command{
-				Kind: command.Expire, Key: bytes.Clone(key), Expiry: expiry,
+				Kind: command.Expire, Key: bytes.Clone(key), Expiry: command.Expiry{Lifetime: command.For, Ms: r.TTL},
 				Condition: command.Condition{Guard: command.IfVersion, Version: r.Version},
 			})
 		}
@@ -131,13 +128,6 @@ func (m *Machine) searchRedating(cursor []byte, firstMs uint64, end []byte) (c *
 		c = &command.Command{Kind: command.Batch, Writes: writes}
 	}
 	return c, next, it.Err()
-}
-
-func (m *Machine) redatedExpiry(r *keys.Record) (e command.Expiry, awaits bool) {
-	if reset := &m.state.LastReset; m.state.Level < level.TimeJumps {
-		return command.Expiry{Lifetime: command.Until, Ms: r.Expiry - reset.stepMs()}, reset.awaitsRedating(r)
-	}
-	return command.Expiry{Lifetime: command.For, Ms: r.TTL}, r.StartMs() > m.state.Time && m.state.Mode.Kind != command.Standby
 }
 
 // readIndexed returns the record that an entry of the expiry index names, or a zero record if there is none.

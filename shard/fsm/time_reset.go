@@ -3,9 +3,9 @@ package fsm
 import (
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -18,16 +18,16 @@ type TimeReset struct {
 func (t *TimeReset) stepMs() uint64 { return t.FromMs - t.ToMs }
 
 // lastRedatedMs is the latest expiry time that is set back with the shard's time. Only short TTLs qualify, because
-// below level.TimeJumps a record does not say by which time its expiry was set.
+// below past.TimeJumps a record does not say by which time its expiry was set.
 func (t *TimeReset) lastRedatedMs() uint64 { return t.FromMs + min(t.stepMs(), maxRedatedTTLMs) }
 
 // awaitsRedating guesses whether a record's expiry has yet to be set back. It is the rule of the [Redating] below
-// level.TimeJumps.
+// past.TimeJumps.
 func (t *TimeReset) awaitsRedating(r *keys.Record) bool {
 	return r.Version <= t.Version && t.FromMs < r.Expiry && r.Expiry <= t.lastRedatedMs()
 }
 
-// redate sets back an expiry that a write carries over, because the new version hides it from [Machine.PlanRedating]. The
+// redate sets back an expiry that a write carries over, because the new version hides it from that rule. The
 // key stays alive at nowMs, as the rest of its transaction expects.
 func (t *TimeReset) redate(c *effect.Change, nowMs uint64) {
 	if nowMs < t.FromMs && c.Replaced != nil && c.Record.Expiry == c.Replaced.Expiry && t.awaitsRedating(c.Replaced) {
@@ -44,7 +44,7 @@ func (m *Machine) resetTime(toMs uint64) (applied bool, err error) {
 	if expired, err := m.holdsExpired(); expired || err != nil {
 		return false, err
 	}
-	if m.state.Level >= level.TimeJumps {
+	if m.state.Level >= past.TimeJumps {
 		m.resetTimeline(toMs)
 	}
 	m.state.Time = toMs

@@ -7,12 +7,13 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
 func rangesHarness(t *testing.T) *harness {
 	h := stepHarness(t)
-	h.machine.state.Level = level.Ranges
+	h.machine.state.Level = past.Ranges
 	return h
 }
 
@@ -225,7 +226,7 @@ func TestWhereACountMayStand(t *testing.T) {
 		}
 	}
 	h := rangesHarness(t)
-	h.machine.state.Level = level.Ranges - 1
+	h.machine.state.Level = past.Ranges - 1
 	h.expect(effect.AboveLevel, prepareOf(1, countOf("a", "b", 0)))
 }
 
@@ -241,7 +242,7 @@ func TestAGateRefusesARangeThatOverlapsIt(t *testing.T) {
 }
 
 func TestAQuietOutcomeKeepsWhyItsWriteWasRefusedFromItsLevelOn(t *testing.T) {
-	for at, want := range map[level.Level]effect.Refusal{level.Ranges - 1: 0, level.Ranges: effect.NotInteger} {
+	for at, want := range map[level.Level]effect.Refusal{past.Ranges - 1: 0, past.Ranges: effect.NotInteger} {
 		h := rangesHarness(t)
 		h.machine.state.Level = at
 		c := inSession(largeTxnOf(plainPut("k"), incrementOf("k")), 1)

@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -148,7 +149,7 @@ func emptied[T any](s []T) []T {
 }
 
 func (m *Machine) loadTxns() error {
-	if m.state.Level < level.Transactions {
+	if m.state.Level < past.Transactions {
 		return nil
 	}
 	stored, err := m.readTxns()

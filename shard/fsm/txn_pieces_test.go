@@ -6,15 +6,15 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
 func pieceHarness(t *testing.T) *harness {
 	h := splitHarness(t)
-	h.machine.state.Level, h.now = level.Large, 1000
+	h.machine.state.Level, h.now = past.Large, 1000
 	return h
 }
 

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 func wideHarness(t *testing.T) *harness {
 	h := stepHarness(t)
-	h.machine.state.Level = level.WideTxns
+	h.machine.state.Level = past.WideTxns
 	return h
 }
 
@@ -80,7 +80,7 @@ func TestOnlyATransactionInOneShardOfItsLevelIsWide(t *testing.T) {
 	}
 	for _, parts := range [][]command.Command{{rangeOf("a", "b")}, many} {
 		c, prepare := largeTxnOf(parts...), prepareOf(1, parts...)
-		if c.Validate() != nil || c.Level() != level.WideTxns || (prepare.Validate() == nil && prepare.Level() < level.WideParts) {
+		if c.Validate() != nil || c.Level() != past.WideTxns || (prepare.Validate() == nil && prepare.Level() < past.WideParts) {
 			t.Errorf("%d parts: %v at level %d; as a part: %v", len(parts), c.Validate(), c.Level(), prepare.Validate())
 		}
 	}

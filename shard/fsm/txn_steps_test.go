@@ -9,10 +9,10 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -20,7 +20,7 @@ import (
 // stepHarness is a shard at 1,000 ms. Attempts have their limit at stepLimit.
 func stepHarness(t rapid.TB) *harness {
 	h := splitHarness(t)
-	h.machine.state.Level = level.Transactions
+	h.machine.state.Level = past.Transactions
 	return h
 }
 
@@ -166,7 +166,7 @@ func TestNoConditionInAPartMatchesAVersionOfThatPart(t *testing.T) {
 
 func TestWatchesSeeAPartAtItsFinish(t *testing.T) {
 	h := recordingHarness(t)
-	h.machine.state.Level = level.Transactions
+	h.machine.state.Level = past.Transactions
 	start := h.machine.state.Version()
 	h.do(prepareOf(1, plainPut("part")), prepareOf(2, plainPut("dropped")), plainPut("plain"))
 	h.do(finishOf(2, false), finishOf(1, true), decideOf(3, 1, plainPut("home")))

@@ -6,9 +6,9 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -20,7 +20,7 @@ func txnOf(compares, then, otherwise []command.Command) command.Command {
 
 func txnHarness(t rapid.TB) *harness {
 	h := newHarness(t)
-	h.machine.state.Level, h.now = level.Txn, 1000
+	h.machine.state.Level, h.now = past.Txn, 1000
 	return h
 }
 

@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/miruvor/miruvor/internal/level"
+import (
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
+)
 
 // A write's version is State.VersionBase plus the number of writes that the shard has had (R35). Clients may keep
 // versions after a cluster is gone, for example as ETags, so a new cluster must start above all earlier versions. A
@@ -21,7 +24,7 @@ const (
 // time of the creation, in ms since 1970.
 func NewState(generation uint32, l level.Level, atMs uint64) State {
 	s := State{Generation: generation, Level: l}
-	if l >= level.Replicated {
+	if l >= past.Replicated {
 		s.VersionBase = versionAt(atMs)
 	}
 	return s

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 const (
@@ -13,10 +14,10 @@ const (
 )
 
 func TestANewShardStartsAboveTheVersionsOfEarlierOnes(t *testing.T) {
-	busy := NewState(1, level.Replicated, createdMs)
+	busy := NewState(1, past.Replicated, createdMs)
 	busy.Sequence = dayMs * 500 // half a million writes per second
 	busy.Time = createdMs + dayMs
-	later := NewState(1, level.Replicated, createdMs+dayMs+1)
+	later := NewState(1, past.Replicated, createdMs+dayMs+1)
 	for name, earlier := range map[string]State{
 		"busy":            busy,
 		"just recovered":  busy.InGeneration(2),
@@ -29,7 +30,7 @@ func TestANewShardStartsAboveTheVersionsOfEarlierOnes(t *testing.T) {
 }
 
 func TestARecoveryDoesNotReuseTheVersionsOfLostWrites(t *testing.T) {
-	for _, l := range []level.Level{level.First, level.Replicated} {
+	for _, l := range []level.Level{level.First, past.Replicated} {
 		for _, clock := range []uint64{0, createdMs - dayMs, createdMs, createdMs + dayMs} {
 			base := NewState(1, l, createdMs)
 			base.Time = clock
@@ -51,7 +52,7 @@ func TestVersionsAreExactAsJSONNumbers(t *testing.T) {
 
 func TestAReplicaThatSkippedAGenerationGetsTheSameVersions(t *testing.T) {
 	for _, ageMs := range []uint64{0, 100_000, dayMs} {
-		s := NewState(1, level.Replicated, createdMs)
+		s := NewState(1, past.Replicated, createdMs)
 		s.Time, s.Sequence = createdMs+ageMs, 7
 		if stepwise, direct := s.InGeneration(2).InGeneration(3), s.InGeneration(3); stepwise != direct {
 			t.Errorf("at an age of %d ms: %+v and %+v", ageMs, stepwise, direct)

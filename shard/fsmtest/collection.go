@@ -3,16 +3,13 @@ package fsmtest
 import (
 	"cmp"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
-	"github.com/miruvor/miruvor/shard/write"
 )
 
 // A large collection is stored as a tree, and the request FetchNodes reads nodes of that tree. maxFetchedBytes limits
@@ -22,9 +19,6 @@ const maxFetchedBytes = 4 << 20
 // fetchNodes returns nodes of the tree in which a large collection is stored. If a transaction has locked the key, it
 // fails instead of waiting.
 func (s *Shard) fetchNodes(r *kvpb.FetchNodesRequest, nowMs uint64) *kvpb.Response {
-	if s.machine.State().Level < level.Collections {
-		return write.Response(&command.Command{}, &effect.Outcome{Refusal: effect.AboveLevel}, s.id)
-	}
 	head := s.get(&kvpb.GetRequest{Key: r.Key, WithHead: true, WithChunks: true}, nowMs)
 	if head.GetError() != nil {
 		return head

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -94,7 +94,7 @@ func TestNoFieldIsReapedUnderASharedLock(t *testing.T) {
 }
 
 func TestNoFieldExpiresBelowItsLevel(t *testing.T) {
-	s := NewStore(Options{Level: level.FieldExpiry - 1})
+	s := NewStore(Options{Level: past.FieldExpiry - 1})
 	set, expire := expiringHash(1)
 	piece := collection.Piece{Type: collection.Hash, Last: true, Elements: []collection.Element{{[]byte("f"), nil, []byte("9000000000000")}}}
 	for _, op := range []collection.Op{set, expire, collection.LoadOp(collection.AppendPiece(nil, &piece))} {

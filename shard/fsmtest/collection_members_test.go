@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -25,7 +26,7 @@ func TestALargeNameIsStoredOnlyFromItsLevelOn(t *testing.T) {
 		ops = append(ops, collection.Op{Code: code, Ints: []int64{1, 1}, Args: words})
 	}
 	for _, op := range ops {
-		for l, want := range map[level.Level]int{level.Large - 1: 0, level.Large: 1} {
+		for l, want := range map[level.Level]int{past.Large - 1: 0, past.Large: 1} {
 			s := NewStore(Options{Level: l})
 			s.Do(opRequest("k", op))
 			if got := s.WritesOf("k"); got != want {

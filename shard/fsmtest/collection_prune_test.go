@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -32,7 +33,7 @@ func removalOf(member string) command.Command {
 // C36.
 func TestAPruneIsAWriteOnlyBelowItsLevel(t *testing.T) {
 	t.Cleanup(threshold.UseTiny())
-	for _, l := range []level.Level{level.Pruning - 1, level.Pruning} {
+	for _, l := range []level.Level{past.Pruning - 1, past.Pruning} {
 		s := newSceneWithStaleNames(t, l)
 		version := s.record(prunedKey).Version
 		newest := s.apply(command.Command{Kind: command.Put, Key: []byte("other")}).Version
@@ -47,7 +48,7 @@ func TestAPruneIsAWriteOnlyBelowItsLevel(t *testing.T) {
 			"the history":         slices.Equal(history, s.stored(keys.History)),
 			"a condition":         s.apply(removal).Applied,
 		} {
-			if holds != (l == level.Pruning) || steps < 2 {
+			if holds != (l == past.Pruning) || steps < 2 {
 				t.Errorf("at level %d, %s holds after %d steps: %t", l, what, steps, holds)
 			}
 		}
@@ -57,7 +58,7 @@ func TestAPruneIsAWriteOnlyBelowItsLevel(t *testing.T) {
 // The prunes share an entry and a batch with writes, whose versions and edits must not shift (B10).
 func TestADeltaHasOneEditAcrossPrunes(t *testing.T) {
 	t.Cleanup(threshold.UseTiny())
-	s := newSceneWithStaleNames(t, level.Pruning)
+	s := newSceneWithStaleNames(t, past.Pruning)
 	since, reap := s.record(prunedKey).Version, fsm.Reap(prunedKey, 1)
 	for i := range uint64(3) {
 		writes := []command.Command{removalOf(fmt.Sprint(4000 + i)), reap, removalOf(fmt.Sprint(5000 + i))}
@@ -83,7 +84,7 @@ func TestADeltaHasOneEditAcrossPrunes(t *testing.T) {
 
 func TestADumpContinuesAcrossPrunes(t *testing.T) {
 	t.Cleanup(threshold.UseTiny())
-	s := newSceneWithStaleNames(t, level.Pruning)
+	s := newSceneWithStaleNames(t, past.Pruning)
 	dump := opRequest("z", collection.DumpOp(1000, 10))
 	before := s.do(dump).GetGet()
 	for s.prune(prunedKey) {

@@ -7,12 +7,12 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/delta"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -61,7 +61,7 @@ func TestARenameNeedsAWholeCollectionUnderAnotherKeyOfItsHash(t *testing.T) {
 }
 
 func TestAShardBelowTheLevelOfRenamesRefusesThem(t *testing.T) {
-	s := NewStore(Options{Level: level.Renames - 1})
+	s := NewStore(Options{Level: past.Renames - 1})
 	s.mustDo(opRequest("a", push(50, 200)))
 	if d := s.Do(txnRequest(opRequest(twin("a"), renameFrom("a")))).GetError(); d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED {
 		t.Errorf("got %v", d)

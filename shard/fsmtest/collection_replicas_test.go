@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/raftmsg"
 )
@@ -180,7 +181,7 @@ func TestCollectionsAreStoredAsAtLevel7(t *testing.T) {
 	const want = "e3e7629549d2d027729061e3c412c05f576ab8c09606562850e64c154166a36e"
 	digest := sha256.New()
 	for seed := range uint64(3) {
-		s := runReplicas(t, level.TimeJumps-1, seed, 100)
+		s := runReplicas(t, past.TimeJumps-1, seed, 100)
 		for _, prefix := range []keys.Prefix{keys.Data, keys.Garbage, keys.Nodes, keys.Session} {
 			fmt.Fprint(digest, s.stored(prefix))
 		}

@@ -9,12 +9,12 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -335,15 +335,11 @@ func TestABadOpIsRefusedAndSparesItsEntry(t *testing.T) {
 }
 
 func TestOpsNeedTheirLevel(t *testing.T) {
-	s := NewStore(Options{Level: level.Transactions})
+	s := NewStore(Options{Level: past.Transactions})
 	for _, r := range []*kvpb.Request{opRequest("k", push(1, 1)), opRequest("k", everything), txnRequest(opRequest("k", everything))} {
 		if got := s.Do(r); got.GetError().GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED {
 			t.Errorf("%v: %v", r, got)
 		}
-	}
-	// A job asks for heads before it knows the level.
-	if got := s.Do(txnRequest(getRequest(&kvpb.GetRequest{Key: []byte("k"), WithHead: true}))); got.GetError() != nil {
-		t.Error(got)
 	}
 }
 

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -54,8 +54,8 @@ func (w *countedWorkload) next() command.Command {
 // uncountedScene is a shard that has just been raised to the level of counters.
 func uncountedScene(t *testing.T) *scene {
 	s := newScene(t)
-	s.Shard = newShard(1, fsm.NewState(1, level.Counters-1, 0))
-	s.Apply(command.Command{Kind: command.RaiseLevel, Number: int64(level.Counters)}, s.nowMs)
+	s.Shard = newShard(1, fsm.NewState(1, past.Counters-1, 0))
+	s.Apply(command.Command{Kind: command.RaiseLevel, Number: int64(past.Counters)}, s.nowMs)
 	return s
 }
 

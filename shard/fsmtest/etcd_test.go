@@ -7,12 +7,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -101,7 +101,7 @@ func TestAMalformedCommandOfAnEtcdIsRefusedAndStopsNoReplica(t *testing.T) {
 }
 
 func TestAnEtcdNeedsItsLevel(t *testing.T) {
-	s := &etcdScene{Shard: newShard(1, fsm.NewState(1, level.Etcd-1, 0))}
+	s := &etcdScene{Shard: newShard(1, fsm.NewState(1, past.Etcd-1, 0))}
 	if got := s.send(etcd.Command{Kind: etcd.Create}).GetError(); got.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED {
 		t.Errorf("got %v", got)
 	}

@@ -3,10 +3,10 @@ package fsmtest
 import (
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -15,7 +15,7 @@ func TestADeltaHasNoEditOfAnOverdueCollection(t *testing.T) {
 	t.Cleanup(threshold.UseTiny())
 	for _, inPart := range []bool{false, true} {
 		for _, ttlMs := range []uint64{100, 100_000} {
-			s := newSceneWithStaleNames(t, level.Freezes)
+			s := newSceneWithStaleNames(t, past.Freezes)
 			s.apply(command.Command{Kind: command.Expire, Key: prunedKey, Expiry: command.Expiry{Lifetime: command.For, Ms: ttlMs}})
 			s.apply(command.Command{Kind: command.SetFreeze, Key: prunedKey, Number: int64(command.BeginFreeze), FreezeID: 1})
 			s.nowMs += 1000

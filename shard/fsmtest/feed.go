@@ -3,7 +3,6 @@ package fsmtest
 import (
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -18,15 +17,14 @@ func (s *Store) feedPage(r *kvpb.FeedPageRequest, generation uint32) *kvpb.Respo
 		invariant.NoError(err, "read a kept value")
 		return &kvpb.Response{Answer: &kvpb.Response_FeedPage{FeedPage: &kvpb.FeedPageResponse{Value: value}}}
 	}
-	marksCommits := s.shard.machine.State().Level >= level.WholeCommits
-	if r.KeepValues && marksCommits && !s.currentHistory().Values.Keeping {
+	if r.KeepValues && !s.currentHistory().Values.Keeping {
 		s.shard.Apply(command.Command{Kind: command.FeedKeepValues, Number: 1}, s.nowMs())
 	}
 	if !s.currentHistory().Recording {
 		s.shard.Apply(command.Command{Kind: command.FeedSet, Number: 1}, s.nowMs())
 	}
 	history := s.currentHistory()
-	page := &kvpb.FeedPageResponse{Reached: &kvpb.FeedPosition{Generation: generation, Version: history.Version}, MarksCommits: marksCommits}
+	page := &kvpb.FeedPageResponse{Reached: &kvpb.FeedPosition{Generation: generation, Version: history.Version}, MarksCommits: true}
 	if r.After != nil {
 		var err error
 		page, err = fsm.ReadPage(s.shard.view, history, fsm.QueryOf(r, generation))

@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/raftmsg"
 	"github.com/miruvor/miruvor/shard/request"
@@ -45,7 +46,7 @@ func newShard(id ident.ShardID, state fsm.State) *Shard {
 	invariant.NoError(err, "create a space")
 	view, err := e.View(space)
 	invariant.NoError(err, "open the space")
-	if state.Level >= level.Counters {
+	if state.Level >= past.Counters {
 		batch := e.NewBatch()
 		defer batch.Release()
 		batch.Put(space, keys.CountCursor, keys.CountedAll.Encode())
@@ -100,7 +101,6 @@ func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 	if c.Session.AnsweredBelow > c.Session.Sequence {
 		return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the write says that it is answered"))
 	}
-	c.DropHints(s.machine.State().Level)
 	out := s.Apply(c, nowMs)
 	response := write.Response(&c, &out, s.id)
 	if out.Refusal == effect.SessionExpired {
@@ -112,7 +112,7 @@ func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 // get serves a get as a transaction of one operation.
 func (s *Shard) get(r *kvpb.GetRequest, nowMs uint64) *kvpb.Response {
 	if r.WithChunks {
-		if record := s.record(r.Key); record.ServedInChunks(s.machine.State().Level) {
+		if record := s.record(r.Key); record.ServedInChunks() {
 			return s.getChunkedHead(r.Key, record.AsChunked(), nowMs)
 		}
 	}

@@ -30,7 +30,7 @@ type Options struct {
 	// Hashes is the range of key hashes that the shard owns; zero means all hashes. The shard refuses its part of a
 	// cross-shard transaction if a key lies outside this range.
 	Hashes partition.Range
-	// Level is the shard's feature level. The default is level.Newest. It must not be below level.Txn.
+	// Level is the shard's feature level. The default is level.Newest. Only tests of the old rules for applying may go below level.Oldest.
 	Level level.Level
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -17,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/shard/delta"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -93,7 +93,7 @@ func TestAShardWithChunksLooksLikeOneWithout(t *testing.T) {
 	for seed := range uint64(20) {
 		rng, now := rand.New(rand.NewPCG(seed, 0)), time.Unix(1e9, 0)
 		clock := func() time.Time { return now }
-		with, without := NewStore(Options{Now: clock}), NewStore(Options{Now: clock, Level: level.Large - 1})
+		with, without := NewStore(Options{Now: clock}), NewStore(Options{Now: clock, Level: past.Large - 1})
 		since := with.heldCut(1)
 		without.heldCut(1)
 		for step := range 150 {

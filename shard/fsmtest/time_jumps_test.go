@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -152,13 +152,13 @@ func TestNoTTLEndsEarlyAfterAPauseAndTwoJumps(t *testing.T) {
 }
 
 func TestAResetLeavesTheExpiriesThatItCannotJudge(t *testing.T) {
-	s := newShard(1, fsm.NewState(1, level.TimeJumps-1, 0))
+	s := newShard(1, fsm.NewState(1, past.TimeJumps-1, 0))
 	s.putFor("right", 25*time.Minute, presentMs)
 	s.putFor("wrong", time.Minute, in(20*time.Minute))
 	if stored := s.record([]byte("wrong")); keys.AppendRecord(nil, *stored)[0] != 1 {
 		t.Errorf("below the level, %+v has a new format", stored)
 	}
-	s.Apply(command.Command{Kind: command.RaiseLevel, Number: int64(level.TimeJumps)}, presentMs)
+	s.Apply(command.Command{Kind: command.RaiseLevel, Number: int64(past.TimeJumps)}, presentMs)
 	s.setField("hash", "field", presentMs)
 	s.expireField("hash", "field", time.Minute, presentMs)
 	s.Apply(command.Command{Kind: command.Expire, Key: []byte("hash"), Expiry: forTTL(time.Hour)}, presentMs)

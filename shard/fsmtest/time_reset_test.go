@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 const (
@@ -101,7 +102,7 @@ func TestTheHistoryAgesFromAReset(t *testing.T) {
 }
 
 func TestACounterThatIsWrittenRightAfterAResetStillExpires(t *testing.T) {
-	for at, want := range map[level.Level]uint64{level.TimeJumps - 1: presentMs + 60_000, level.TimeJumps: presentMs + 60_005} {
+	for at, want := range map[level.Level]uint64{past.TimeJumps - 1: presentMs + 60_000, past.TimeJumps: presentMs + 60_005} {
 		s, key := newShard(1, fsm.NewState(1, at, 0)), []byte("rate")
 		s.putFor("rate", time.Minute, futureMs)
 		s.resetTo(presentMs)

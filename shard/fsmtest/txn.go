@@ -3,12 +3,11 @@ package fsmtest
 import (
 	"cmp"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
@@ -23,9 +22,6 @@ func (s *Store) Txns() *fsm.Txns { return s.shard.Txns() }
 // fetch reads several keys together with their versions. If a transaction has locked one of the keys, it fails
 // instead of waiting.
 func (s *Shard) fetch(r *kvpb.FetchRequest, nowMs uint64) *kvpb.Response {
-	if s.machine.State().Level < level.Transactions {
-		return write.Response(&command.Command{}, &effect.Outcome{Refusal: effect.AboveLevel}, s.id)
-	}
 	s.Apply(command.Command{Kind: command.Tick}, nowMs)
 	state := s.machine.State()
 	got := &kvpb.FetchResponse{Version: state.Version(), Absences: s.Txns().Absences.Watch(r.Keys, r.WatchAbsences)}
@@ -88,7 +84,7 @@ func (s *Store) check(r *kvpb.Request) *kvpb.ErrorDetail {
 	for _, key := range r.GetFetch().GetKeys() {
 		hashes = append(hashes, partition.Of(key))
 	}
-	for i := 0; c.Kind.Level() >= level.Transactions && i < len(c.Writes); i++ {
+	for i := 0; c.Kind.Level() >= past.Transactions && i < len(c.Writes); i++ {
 		if c.Writes[i].Kind != command.CompareCount {
 			hashes = append(hashes, partition.Of(c.Writes[i].Key))
 		}

@@ -43,14 +43,11 @@ type Change struct {
 	Edit    []byte
 	EditAge uint64
 	// Remaining counts the changes from this one to the end of its commit, so it is 1 for the last (F23). It is zero
-	// for a change that was recorded below level.WholeCommits.
+	// for a change that was recorded below past.WholeCommits.
 	Remaining uint64
 	// Kept is the number under which the shard has kept the value apart from the history, or zero (F24).
 	Kept uint64
 }
-
-// NeedsNewRouter reports whether the encoding of c has fields that routers below level.WholeCommits cannot skip.
-func (c *Change) NeedsNewRouter() bool { return c.Remaining > 1 || c.Kept != 0 }
 
 // LacksValue reports whether c describes the write of a string, but omits the written value.
 func (c *Change) LacksValue() bool { return len(c.Value) < c.Length }
@@ -101,7 +98,7 @@ func AppendChange(b []byte, c *Change, maxValue int) []byte {
 	if c.EditAge != 0 {
 		flags |= changeHasEdit
 	}
-	if c.NeedsNewRouter() {
+	if c.Remaining > 1 || c.Kept != 0 {
 		flags |= changeInCommit
 	} else if c.Remaining == 1 {
 		flags |= changeEndsCommit

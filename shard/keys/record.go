@@ -18,7 +18,7 @@ type Record struct {
 	// Expiry is when the record expires, in ms since 1970 by the shard's clock. Zero means never.
 	Expiry uint64
 	// TTL is the duration in ms from which Expiry was computed. It is zero if the expiry was given as a time, or was
-	// set below level.TimeJumps.
+	// set below past.TimeJumps.
 	TTL uint64
 	// Collection is the collection's ID. A large collection is spread over several records, whose engine keys contain
 	// this ID.

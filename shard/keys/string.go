@@ -49,8 +49,8 @@ func (r *Record) Assemble(nodes collection.Nodes) (Record, error) {
 
 // ServedInChunks reports whether a job gets the record as a head and chunks. That includes a large string which is
 // still one record (C33). It is false for nil.
-func (r *Record) ServedInChunks(at level.Level) bool {
-	return r.IsChunked() || (r != nil && !r.IsHead() && collection.WorthChunks(len(r.Value), at))
+func (r *Record) ServedInChunks() bool {
+	return r.IsChunked() || (r != nil && !r.IsHead() && collection.WorthChunks(len(r.Value), level.Oldest))
 }
 
 // AsChunked returns a string's record with the head that it would have in chunks.

@@ -50,7 +50,7 @@ func isInternalTxnOp(op *kvpb.TxnOp) bool {
 }
 
 // HasOps reports whether a batch or a Txn contains an op on a collection, and so needs the feature level
-// level.Collections.
+// past.Collections.
 func HasOps(r *kvpb.Request) bool {
 	hasOp := func(op *kvpb.TxnOp) bool { return len(op.GetGet().GetOp()) > 0 || isOp(op.GetWrite().GetGeneric()) }
 	return slices.ContainsFunc(r.GetTxn().GetThenOps(), hasOp) || slices.ContainsFunc(r.GetTxn().GetElseOps(), hasOp) ||

@@ -70,11 +70,3 @@ func TestOnlyOpsThatCannotGrowPassAFullDisk(t *testing.T) {
 		}
 	}
 }
-
-// L12: such a store ignores the op, and returns the key's value.
-func TestTheResponseOfAnOlderStoreIsNoReply(t *testing.T) {
-	old := &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Found: true, Value: []byte("a string")}}}
-	if reply, d := write.ReplyOf(old); reply != nil || d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED {
-		t.Errorf("%q, %v", reply, d)
-	}
-}

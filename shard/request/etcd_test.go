@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/internal/past"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -14,7 +14,7 @@ var etcdHead = append(keyspace.EtcdPrefix("shop"), "r\xff"...)
 
 func TestOnlyARouterMaySendTheCommandOfAnEtcdAndOnlyAlone(t *testing.T) {
 	alone := write.Etcd(etcdHead, []byte("command"), 0)
-	if c, _ := write.CommandOf(alone); Check(alone) == nil || CheckOwn(alone) != nil || c.Validate() != nil || c.Level() != level.Etcd || !Writes(alone) {
+	if c, _ := write.CommandOf(alone); Check(alone) == nil || CheckOwn(alone) != nil || c.Validate() != nil || c.Level() != past.Etcd || !Writes(alone) {
 		t.Errorf("a client gets %v, and a router %v at level %d", Check(alone), CheckOwn(alone), c.Level())
 	}
 	item := write.ToBatch(alone)

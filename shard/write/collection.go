@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -41,16 +40,11 @@ func ReplyOf(r *kvpb.Response) (collection.Reply, *kvpb.ErrorDetail) {
 	case *kvpb.Response_Generic:
 		return is.Generic.GetText(), nil
 	case *kvpb.Response_Get:
-		if is.Get.GetIsReply() {
-			return is.Get.Value, nil
-		}
+		return is.Get.GetValue(), nil
 	case *kvpb.Response_PinGet:
-		if is.PinGet.GetIsReply() {
-			return is.PinGet.Value, nil
-		}
+		return is.PinGet.GetValue(), nil
 	}
-	return nil, redislimit.Level.Detail(
-		"collections need feature level %d, which the store of this key does not support: upgrade it (miructl cluster level)", level.Collections)
+	return nil, invalid("the response is not that of an op")
 }
 
 // WrongType returns the error for a string operation on a key that holds a collection (C23).

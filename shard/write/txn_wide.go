@@ -42,8 +42,7 @@ func CheckWidePart(part *kvpb.TxnRequest) *kvpb.ErrorDetail {
 var noKeys = &kvpb.Compare{Range: &kvpb.RangeCondition{Start: []byte{0}, End: []byte{0}}}
 
 // AsWidePart returns what a shard gets for its part of a wide transaction with several hashes. The result compares a
-// range, if only an empty one. That gives it command.MaxWideWork, and makes every store refuse it that is too old to
-// bound its memory, or whose shard is below level.WideParts.
+// range, if only an empty one. That gives it command.MaxWideWork.
 func AsWidePart(part *kvpb.TxnRequest) *kvpb.TxnRequest {
 	if HasRanges(part) {
 		return part
