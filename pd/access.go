@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/client"
@@ -33,12 +31,10 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 	if err != nil {
 		return nil, err
 	}
-	var at level.Level
-	t.withView(func(v *cluster.View) { at = v.Level() })
+	// Clients of 1.0.0-rc.4 refuse an edit unless the driver says that it knows the feature.
 	return &pdpb.GetAccessResponse{
 		Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true,
-		KnowsEviction: at >= level.Eviction, KnowsKeyspaceEvents: at >= level.Settings, KnowsRedisCluster: at >= level.Repair,
-		KnowsSpreading: at >= level.Spread, KnowsEtcd: at >= level.Etcd,
+		KnowsEviction: true, KnowsKeyspaceEvents: true, KnowsRedisCluster: true, KnowsSpreading: true, KnowsEtcd: true,
 	}, nil
 }
 
@@ -208,7 +204,6 @@ func (t *term) setPolicy(record *pdpb.AccessPolicy) {
 	t.noteSwitch(record)
 	t.policy.Store(access.Compile(record))
 	t.withView(func(v *cluster.View) {
-		v.SetStorageQuotas(len(access.StorageQuotas(record)) > 0)
 		v.SetNamespaces(record)
 		t.replacedUntil = replacedUntil(t.replacedUntil, record)
 	})
@@ -216,52 +211,13 @@ func (t *term) setPolicy(record *pdpb.AccessPolicy) {
 
 func (s *Server) checkAccess(t *term, change accessChange) error {
 	next := change.to
-	var at level.Level
-	var routers []*pdpb.RouterReport
-	var tooOld []string
-	t.withView(func(v *cluster.View) { at, routers, tooOld = v.Level(), v.Routers(), v.TooOldForStorageQuotas() })
-	if err := checkPolicyLevel(next, at); err != nil {
-		return err
-	}
 	if next.Enabled && !t.policy.Load().Enabled() {
 		if err := s.checkProtectable(); err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(routers, ignoresUsers); i >= 0 {
-			return fmt.Errorf("router %s is too old to check users: upgrade or stop it", routers[i].GrpcAddr)
-		}
-	}
-	if len(tooOld) > 0 && access.AddsStorageQuota(next, t.policy.Load().Record()) {
-		return fmt.Errorf("%s is too old for a quota of storage: upgrade or stop it", tooOld[0])
 	}
 	if err := t.checkNamespaces(next, change.basis(t.modeName())); err != nil {
 		return err
 	}
 	return access.Validate(next)
 }
-
-// policyLevels lists the feature level that each part of an access policy needs.
-var policyLevels = []struct {
-	subject string // with its verb
-	level   level.Level
-	isUsed  func(*pdpb.AccessPolicy) bool
-}{
-	{"users, roles and quotas need", meta.AccessLevel, func(*pdpb.AccessPolicy) bool { return true }},
-	{"a stored notify-keyspace-events needs", level.Settings, access.HasKeyspaceEvents},
-	{"eviction needs", level.Eviction, access.HasCache},
-	{"the Redis mode cluster needs", level.Repair, access.HasRedisCluster},
-	{"spreading a namespace needs", level.Spread, access.HasSpreading},
-	{"restoring a namespace in place needs", level.Spread, access.HasRestoring},
-	{"an etcd needs", level.Etcd, access.HasEtcd},
-}
-
-func checkPolicyLevel(policy *pdpb.AccessPolicy, at level.Level) error {
-	for _, part := range policyLevels {
-		if at < part.level && part.isUsed(policy) {
-			return fmt.Errorf("%s feature level %d, and the cluster is at level %d: see miructl cluster level", part.subject, part.level, at)
-		}
-	}
-	return nil
-}
-
-func ignoresUsers(r *pdpb.RouterReport) bool { return level.Of(r.NewestLevel) < meta.AccessLevel }

@@ -15,7 +15,6 @@ type accessFeed struct {
 	router         callingRouter
 	trusted        bool // true if the router may receive password hashes
 	sent           *access.Policy
-	sentAt         level.Level // the cluster's feature level when the policy was last sent
 	sentShardsAt   level.Level
 	sentDurability *metapb.Durability
 }
@@ -38,11 +37,11 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 	} else if policy != f.sent {
 		t.withView(func(v *cluster.View) { v.NoteServedRouter(f.router.id) })
 	}
-	var at, shardsAt level.Level
+	var shardsAt level.Level
 	var durability *metapb.Durability
-	t.withView(func(v *cluster.View) { at, shardsAt, durability = v.Level(), v.ShardsLevel(), v.Durability().Certain() })
-	if policy != f.sent || at != f.sentAt || shardsAt != f.sentShardsAt || !proto.Equal(durability, f.sentDurability) {
-		f.sent, f.sentAt, f.sentShardsAt, f.sentDurability = policy, at, shardsAt, durability
+	t.withView(func(v *cluster.View) { shardsAt, durability = v.ShardsLevel(), v.Durability().Certain() })
+	if policy != f.sent || shardsAt != f.sentShardsAt || !proto.Equal(durability, f.sentDurability) {
+		f.sent, f.sentShardsAt, f.sentDurability = policy, shardsAt, durability
 		update.Access = policy.Record()
 		if !f.trusted {
 			// This router is not trusted with password hashes, so remove the users from its copy of the policy. If
@@ -50,7 +49,7 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 			update.Access = withoutUsers(update.Access)
 		}
 		update.Access = proto.CloneOf(update.Access)
-		update.Access.StoresKeyspaceEvents = at >= level.Settings
+		update.Access.StoresKeyspaceEvents = true // routers of 1.0.0-rc.4 read it
 		update.Access.ShardsLevel = uint32(shardsAt)
 		update.Access.Durability = durability
 	}

@@ -14,8 +14,7 @@ type accessChange struct {
 	from, to *pdpb.AccessPolicy
 	by       principal
 	// local is true for an edit made directly in this cluster, and false for an edit that a standby cluster copies
-	// from its primary. A standby refuses most local edits of users. The value comes from the client, and is always
-	// false for clients of release 0.4.
+	// from its primary. A standby refuses most local edits of users. The value comes from the client.
 	local bool
 }
 

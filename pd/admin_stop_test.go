@@ -47,7 +47,7 @@ func TestOneOfConcurrentStopsIsGrantedAndSurvivesAFailover(t *testing.T) {
 	waitRunning(t, c, 2)
 	why, err := c.Placement().Why(slowCall(t), &pdpb.WhyRequest{Store: other})
 	if got := obstacle(other); !strings.Contains(got, held) || !strings.Contains(why.String(), held) {
-		t.Errorf("the next driver says %q, and to older tools %v, %v", got, why, err)
+		t.Errorf("the next driver says %q, and explains %v, %v", got, why, err)
 	}
 	wantError(t, c.Placement().ReleaseStop(slowCall(t), other), "is held by store")
 	if err := c.Placement().ReleaseStop(slowCall(t), holder); err != nil {

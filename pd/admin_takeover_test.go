@@ -48,11 +48,11 @@ func TestEveryAdministrativeCallCanBeRepeatedAtANewLeader(t *testing.T) {
 		}
 	}
 	for range 3 {
-		m.joinNewest()
+		m.join()
 	}
 	waitRunning(t, m.client, 2)
-	m.joinNewest()
-	stopFifth := m.joinNewest()
+	m.join()
+	stopFifth := m.join()
 	stopFifth()
 	_, cut := startRouter(t, first, "gone:1", 0)
 	waitRoster(t, first, 1)
@@ -184,17 +184,6 @@ func attemptCall(t *testing.T, addr string, number int, method string, req proto
 		return fmt.Errorf("a conflict with revision %d", set.Revision)
 	}
 	return err
-}
-
-// joinNewest adds a store that supports every feature level.
-func (m *moving) joinNewest() (stop func()) {
-	s := newFakeStore(m.t, []string{m.addr}, fmt.Sprintf("dir-%d", len(m.stores)+1))
-	s.groups = m.groups
-	m.stores = append(m.stores, s)
-	if _, err := m.client.Register(slowCall(m.t), s.identity); err != nil { // so IDs are in order
-		m.t.Fatal(err)
-	}
-	return s.run()
 }
 
 func (m *moving) awaitIdle() {

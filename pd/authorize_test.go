@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
@@ -108,18 +109,18 @@ func TestEveryCallIsAuthorizedAtTheLeaderAndThroughAFollower(t *testing.T) {
 		headers      []string
 		only, allBut string
 	}{
-		"no credentials":            {files: none},
-		"wrong password":            {files: node, headers: basic("admin", "ann-secret"), only: internal},
-		"unknown certificate":       {files: ca.Client(t, "bob")},
-		"user":                      {files: none, headers: basic("ann", "ann-secret"), only: "WhoAmI ListNamespaces SetPassword"},
-		"monitor's certificate":     {files: ca.Client(t, "ops"), only: view},
-		"administrator":             {files: none, headers: basic("admin", "admin-secret"), allBut: internal + " RecoverDrivers"},
-		"node":                      {files: node, allBut: "SetPassword"},
-		"router for a user":         {files: node, headers: []string{client.UserKey, "ann"}, only: "WhoAmI ListNamespaces" + internal},
-		"router for no user":        {files: node, headers: []string{client.UserKey, ""}, only: internal},
-		"client that names a user":  {files: none, headers: []string{client.UserKey, tlsconfig.NodeName}},
-		"client that has an origin": {files: none, headers: []string{client.ForwardedByKey, "c", client.OriginKey, `{"node":true,"trusted":true}`}},
-		"older follower":            {files: node, headers: []string{client.ForwardedByKey, "c"}},
+		"no credentials":              {files: none},
+		"wrong password":              {files: node, headers: basic("admin", "ann-secret"), only: internal},
+		"unknown certificate":         {files: ca.Client(t, "bob")},
+		"user":                        {files: none, headers: basic("ann", "ann-secret"), only: "WhoAmI ListNamespaces SetPassword"},
+		"monitor's certificate":       {files: ca.Client(t, "ops"), only: view},
+		"administrator":               {files: none, headers: basic("admin", "admin-secret"), allBut: internal + " RecoverDrivers"},
+		"node":                        {files: node, allBut: "SetPassword"},
+		"router for a user":           {files: node, headers: []string{client.UserKey, "ann"}, only: "WhoAmI ListNamespaces" + internal},
+		"router for no user":          {files: node, headers: []string{client.UserKey, ""}, only: internal},
+		"client that names a user":    {files: none, headers: []string{client.UserKey, tlsconfig.NodeName}},
+		"client that has an origin":   {files: none, headers: []string{client.ForwardedByKey, "c", client.OriginKey, `{"node":true,"trusted":true}`}},
+		"forwarded without an origin": {files: node, headers: []string{client.ForwardedByKey, "c"}},
 	} {
 		ctx := metadata.AppendToOutgoingContext(t.Context(), c.headers...)
 		for _, driver := range []*process{leader, follower} {
@@ -172,7 +173,7 @@ func TestWithoutRolesOnlyLocalCallersAreTrusted(t *testing.T) {
 		o := s.originOf(peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.ParseIP(c.ip)}}))
 		current := term{view: cluster.New(1, &pdpb.ClusterSettings{}, 1, time.Now()), log: slog.New(slog.DiscardHandler)}
 		current.policy.Store(access.Compile(&pdpb.AccessPolicy{Users: []*pdpb.User{{Name: "ann"}}}))
-		update, _ := (&accessFeed{router: callingRouter{checksUsers: true}, trusted: o.Trusted}).complete(&current, nil)
+		update, _ := (&accessFeed{router: callingRouter{checksUsers: true, newest: level.Newest}, trusted: o.Trusted}).complete(&current, nil)
 		if refused := current.view.Inspect(time.Now()).RefusedRouters(); (len(refused) == 0) != c.want {
 			t.Errorf("%+v: health shows %v", c, refused)
 		}

@@ -35,6 +35,7 @@
 //	who may make a call; users and roles               authorize.go; access.go
 //	when the feature level rises                       cluster/levels.go (levels.go writes it)
 //	the delay before it rises                          placement/rules.go (RaiseAfter)
+//	the raise to the floor; when a driver exits        floor.go, meta/floor.go
 //	how the durability and reads.lease change          cluster/durability.go, cluster/leases.go
 //	when a shard is recovered                          cluster/outage.go (reforming.go writes it)
 //	when and where a shard is split                    schedule/split*.go

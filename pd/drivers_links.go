@@ -15,7 +15,6 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
@@ -95,9 +94,8 @@ func (s *Server) listLinks(member *etcd.Server) (links []link) {
 			links = append(links, link{c.Name, toEtcd, port, e.Began(i)})
 		}
 		links = append(links, link{c.Name, toDriver, etcd.Port{Addr: c.Addr}, e.Began(i)})
-		// If this driver leads, also test that the other driver's status reports arrive here. Skip drivers of older
-		// releases, which may send no reports.
-		if s.leading() != nil && c.Newest >= level.Repair {
+		// If this driver leads, also test that the other driver's status reports arrive here.
+		if s.leading() != nil {
 			links = append(links, link{c.Name, fromDriver, etcd.Port{Addr: c.Addr}, e.Began(i)})
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -60,29 +59,18 @@ func (c *coordinator) planDurability(s pdpb.DurabilitySetting, req *pdpb.SetConf
 	if err != nil {
 		return nil, meta.Refuse("%s cannot be %q: %v", s.Name, req.Value, err)
 	}
-	var current level.Level
-	c.withView(func(v *cluster.View) {
-		current = v.Level()
-		next, err = v.Durability().Change(target)
-	})
+	c.withView(func(v *cluster.View) { next, err = v.Durability().Change(target) })
 	switch {
 	case err != nil:
 		return nil, meta.Refuse("%v", err)
 	case next == nil:
 		return nil, nil
-	case current < level.Durability:
-		return nil, refuseBelowLevel(s.Name, level.Durability, current)
 	case before.LogOnDisk() && !target.LogOnDisk() && c.modeName() == pdpb.ModeStandby:
 		return nil, meta.Refuse("a standby needs raft.log=disk, or a power failure could lose changes unnoticed; promote it first")
 	case before.SurvivesPowerFailure() && !target.SurvivesPowerFailure() && !req.Confirmed:
-		return nil, meta.Refuse("%s=%s needs a confirmation, which the miructl of this release asks for. %s", s.Name, s.Value(target), pdpb.DurabilityConsequence)
+		return nil, meta.Refuse("%s=%s needs a confirmation. %s", s.Name, s.Value(target), pdpb.DurabilityConsequence)
 	}
 	return next, nil
-}
-
-func refuseBelowLevel(setting string, needed, current level.Level) error {
-	return meta.Refuse("changing %s needs feature level %d, and the cluster is at level %d: upgrade all processes, then run `miructl cluster level raise`",
-		setting, needed, current)
 }
 
 // advanceDurability moves a change of the durability settings to its next step. It does nothing until the stores have

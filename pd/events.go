@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/operation"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -17,12 +16,7 @@ func (a *admin) ListEvents(context.Context, *pdpb.ListEventsRequest) (*pdpb.List
 	if err != nil {
 		return nil, err
 	}
-	return &pdpb.ListEventsResponse{Events: t.events.List(time.Now()), Persistent: t.savesEvents()}, nil
-}
-
-func (t *term) savesEvents() (saves bool) {
-	t.withView(func(v *cluster.View) { saves = v.Level() >= level.Events })
-	return saves
+	return &pdpb.ListEventsResponse{Events: t.events.List(time.Now()), Persistent: true}, nil
 }
 
 // loadEvents takes over the events of earlier leaders, and adds this one's election.
@@ -56,9 +50,6 @@ func (s *Server) recordEvents(t *term) {
 			continue // Health is incomplete in a new cluster, and under a new leader.
 		}
 		t.events.Observe(status, now)
-		if !t.savesEvents() {
-			continue
-		}
 		err := t.events.Save(now, func(puts map[uint64][]byte, deletes []uint64) error {
 			return t.metaTerm.WriteEvents(t.ctx, puts, deletes)
 		})

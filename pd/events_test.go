@@ -53,7 +53,7 @@ func TestEventsOutlastTheirLeader(t *testing.T) {
 	first, etcd := startOn(t, member.Client(t), config), member.Client(t)
 	m := startMoving(t, config.Addr, 0, 2)
 	for range 3 {
-		m.joinNewest()
+		m.join()
 	}
 	waitRunning(t, m.client, 2)
 	admin := m.client.Placement()
@@ -163,7 +163,7 @@ func TestEventsThatCannotBeSavedHarmNothing(t *testing.T) {
 	p := startOn(t, etcd, Config{Shards: 2})
 	m := startMoving(t, p.Addr(), 0, 2)
 	for range 3 {
-		m.joinNewest()
+		m.join()
 	}
 	waitRunning(t, m.client, 2)
 	term := p.term.Load()

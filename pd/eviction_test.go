@@ -65,5 +65,7 @@ func TestStoresGetNoRevisionBeforeRoutersCanGetIt(t *testing.T) {
 	if revision := report(stores[0], &pdpb.RecordsCopy{}); revision != 0 {
 		t.Errorf("a store got revision %d while routers had to wait", revision)
 	}
-	report(stores[1], nil) // fails unless the revision arrives
+	if report(stores[1], stores[1].saved) == 0 {
+		t.Error("a store that vouches got no revision")
+	}
 }

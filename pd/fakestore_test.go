@@ -30,10 +30,12 @@ type fakeStore struct {
 	replicas map[uint64]*pdpb.ReplicaReport
 	changed  map[uint64]bool
 	// names reserved so far. Each shard has one for ever.
-	names        map[uint64]uint64
-	sequence     uint64
-	stores       []*metapb.Store
-	version      uint64
+	names    map[uint64]uint64
+	sequence uint64
+	stores   []*metapb.Store
+	version  uint64
+	// saved describes its copy of the driver's records.
+	saved        *pdpb.RecordsCopy
 	instructions map[string]int
 	// idle: it disregards instructions.
 	idle bool
@@ -76,7 +78,7 @@ func newFakeStore(t *testing.T, endpoints []string, directory string) *fakeStore
 		t: t, client: c, wake: make(chan struct{}, 1),
 		identity: &pdpb.RegisterRequest{DirectoryId: directory, Boot: 1, Nonce: 77, Addr: directory + ":7600", NewestLevel: uint32(level.Newest)},
 		replicas: map[uint64]*pdpb.ReplicaReport{}, changed: map[uint64]bool{}, names: map[uint64]uint64{},
-		instructions: map[string]int{},
+		instructions: map[string]int{}, saved: &pdpb.RecordsCopy{},
 	}
 }
 
@@ -123,6 +125,7 @@ func (s *fakeStore) report(full bool) *pdpb.StoreReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	report := &pdpb.StoreReport{StoresVersion: s.version, Stats: &pdpb.StoreStats{MaxReplicas: s.room, CapacityBytes: s.diskBytes, AvailableBytes: s.diskBytes}}
+	report.Copy = s.saved
 	if s.groups != nil {
 		clear(s.changed)
 		return s.reportMoves(report)
@@ -141,6 +144,10 @@ func (s *fakeStore) obey(resp *pdpb.Orders) {
 	defer s.mu.Unlock()
 	s.txnSyncOff.Store(resp.TxnSyncOff)
 	s.accessRevision.Store(resp.AccessRevision)
+	copied := resp.Copy.GetVersion() != 0
+	if copied {
+		s.saved = &pdpb.RecordsCopy{Term: resp.Copy.Term, TermNonce: resp.Copy.TermNonce, Version: resp.Copy.Version}
+	}
 	if resp.StoresVersion > s.version {
 		s.version, s.stores = resp.StoresVersion, resp.Stores
 	}
@@ -163,7 +170,7 @@ func (s *fakeStore) obey(resp *pdpb.Orders) {
 			s.seal(instr.Shard, step.Seal)
 		}
 	}
-	if len(s.changed) > 0 {
+	if len(s.changed) > 0 || copied {
 		select {
 		case s.wake <- struct{}{}:
 		default:

@@ -114,7 +114,7 @@ func heartbeat(t *testing.T, p *process, identity *pdpb.RegisterRequest) error {
 }
 
 func firstRoutes(t *testing.T, p *process, newest level.Level) error {
-	stream, err := stub(t, p.Addr()).WatchRoutes(slowCall(t), &pdpb.WatchRoutesRequest{WithAccess: true, NewestLevel: uint32(newest), KnowsNamespaces: true})
+	stream, err := stub(t, p.Addr()).WatchRoutes(slowCall(t), &pdpb.WatchRoutesRequest{WithAccess: true, NewestLevel: uint32(newest)})
 	if err == nil {
 		_, err = stream.Recv()
 	}

@@ -47,8 +47,8 @@ func (s *Server) checkCall(ctx context.Context, method string) error {
 	return nil
 }
 
-// checkStore refuses a store whose RegisterRequest has another cluster's ID. Stores of older releases send the ID
-// only there, so the general check of all calls misses them.
+// checkStore refuses a store whose RegisterRequest has another cluster's ID. The general check of all calls misses a
+// store that sends the ID only there.
 //
 // The error has the gRPC code Unavailable, which makes the store log the cause and try its next driver. The usual
 // code from checkCaller would make such a store exit.

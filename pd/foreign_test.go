@@ -43,8 +43,8 @@ func TestEveryCallFromAnotherClusterIsRefused(t *testing.T) {
 	}
 }
 
-// Stores of older releases send no cluster ID in the metadata and stop at any refusal.
-func TestAnOlderForeignStoreGetsARetryableError(t *testing.T) {
+// A store that sends no cluster ID in the metadata would stop at a refusal.
+func TestAForeignStoreGetsARetryableError(t *testing.T) {
 	_, _, conn := pair(t, Config{})
 	pd := pdpb.NewPDClient(conn)
 	identity := &pdpb.RegisterRequest{Cluster: 0xbad, Store: 1, Addr: "s:1", DirectoryId: "d", Boot: 1}

@@ -118,7 +118,7 @@ func TestAFollowerForwardsStreams(t *testing.T) {
 		t.Errorf("a stream that the store closed ended with %v", err)
 	}
 
-	watch, err := pd.WatchRoutes(t.Context(), &pdpb.WatchRoutesRequest{NewestLevel: uint32(level.Newest), KnowsNamespaces: true})
+	watch, err := pd.WatchRoutes(t.Context(), &pdpb.WatchRoutesRequest{NewestLevel: uint32(level.Newest)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func TestAFollowerForwardsStreams(t *testing.T) {
 func TestCancellationPropagatesToAForwardedCall(t *testing.T) {
 	leader, _, conn := pair(t, Config{InitialStores: 1})
 	ctx, cancel := context.WithCancel(t.Context())
-	watch, err := pdpb.NewPDClient(conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{NewestLevel: uint32(level.Newest), KnowsNamespaces: true})
+	watch, err := pdpb.NewPDClient(conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{NewestLevel: uint32(level.Newest)})
 	if err != nil {
 		t.Fatal(err)
 	}

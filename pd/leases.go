@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -62,16 +61,9 @@ func (s leaseSetting) plan(value string) (next *metapb.DurabilityPlan, err error
 	default:
 		return nil, meta.Refuse("%s cannot be %q: choose true or false", pdpb.LeaseSetting, value)
 	}
-	var current level.Level
-	s.coordinator.withView(func(v *cluster.View) {
-		current = v.Level()
-		next, err = v.Durability().Leases().Change(on)
-	})
+	s.coordinator.withView(func(v *cluster.View) { next, err = v.Durability().Leases().Change(on) })
 	if err != nil {
 		return nil, meta.Refuse("%v", err)
-	}
-	if next != nil && current < level.Leases {
-		return nil, refuseBelowLevel(pdpb.LeaseSetting, level.Leases, current)
 	}
 	return next, nil
 }

@@ -60,9 +60,7 @@ func (t *term) logRaise(from, to level.Level) {
 func driversOf(e *meta.Election) []cluster.Process {
 	var drivers []cluster.Process
 	for i, c := range e.All {
-		drivers = append(drivers, cluster.Process{
-			Name: "placement driver " + c.Addr, Start: e.Began(i), Newest: level.Of(c.Newest), KnowsStorageQuotas: c.KnowsStorageQuotas,
-		})
+		drivers = append(drivers, cluster.Process{Name: "placement driver " + c.Addr, Start: e.Began(i), Newest: level.Of(c.Newest)})
 	}
 	return drivers
 }

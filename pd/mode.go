@@ -61,9 +61,8 @@ func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
 	return nil
 }
 
-// modeName returns the cluster's mode. The driver normally learns the mode from routers, but routers of release 0.4 do
-// not report it. Without a report, the cluster counts as a standby if it is known to apply another cluster's backups.
-// Otherwise it counts as read-write.
+// modeName returns the cluster's mode. The driver learns it from routers. Before their first report, the cluster
+// counts as a standby if it is known to apply another cluster's backups. Otherwise it counts as read-write.
 func (t *term) modeName() string {
 	if name := t.mode.get().Name; name != "" {
 		return name

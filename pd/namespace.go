@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -82,14 +81,8 @@ func watchKeyFor(next, stored *pdpb.AccessPolicy) []byte {
 }
 
 // reserveNewKeyspaces enables numbered databases and namespaces in a new cluster, by reserving their key prefixes. It
-// runs before the first shards exist, so no client can have used these prefixes. It does nothing if the feature level
-// is too low.
+// runs before the first shards exist, so no client can have used these prefixes.
 func (c *coordinator) reserveNewKeyspaces(ctx context.Context) error {
-	var at level.Level
-	c.withView(func(v *cluster.View) { at = v.Level() })
-	if at < level.Namespaces {
-		return nil
-	}
 	return c.storeKeyspaceState(ctx, pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED)
 }
 

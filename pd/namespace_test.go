@@ -79,24 +79,16 @@ func TestAUserOfANamespaceLearnsNothingOfTheCluster(t *testing.T) {
 	}
 }
 
-func TestOlderReleasesCannotFreeAUserOfANamespace(t *testing.T) {
+func TestAnOlderToolCannotFreeAUserOfANamespace(t *testing.T) {
 	t.Parallel()
 	p, admin := startProtected(t)
 	editAccess(t, admin, addTenant)
-
-	routes, _ := stub(t, p.Addr()).WatchRoutes(slowCall(t), &pdpb.WatchRoutesRequest{WithAccess: true})
-	_, err := routes.Recv()
-	wantError(t, err, "too old to keep databases")
-	routes, _ = stub(t, p.Addr()).WatchRoutes(slowCall(t), &pdpb.WatchRoutesRequest{WithAccess: true, KnowsNamespaces: true})
-	_, err = routes.Recv()
-	wantError(t, err, "too old to run scripts")
-	wantError(t, open(t, p.Addr()).AttachRouter(slowCall(t), &pdpb.RouterReport{NewestLevel: uint32(level.Collections)}), "too old to keep databases")
 
 	conn, _ := grpc.NewClient(p.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	defer conn.Close()
 	old := pdpb.NewAccessClient(conn)
 	ctx := metadata.AppendToOutgoingContext(slowCall(t), client.AuthorizationKey, dial.Header("admin", "admin-secret", ""))
-	_, err = old.ExportAccess(ctx, &pdpb.ExportAccessRequest{})
+	_, err := old.ExportAccess(ctx, &pdpb.ExportAccessRequest{})
 	wantError(t, err, "upgrade miructl")
 	policy, _ := admin.GetAccess(slowCall(t))
 	policy.Namespaces, policy.Keyspaces, access.Find(policy.Users, "ann").Namespace = nil, 0, ""

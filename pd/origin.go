@@ -19,7 +19,7 @@ func (s *Server) originOf(ctx context.Context) client.Origin {
 		return direct
 	}
 	// The call was forwarded, so read the original caller from its header. Treat the call as anonymous if the
-	// forwarder is not trusted, or if the header is missing, as it is with older releases.
+	// forwarder is not trusted, or if the header is missing.
 	var o client.Origin
 	if !direct.Trusted || json.Unmarshal([]byte(header(ctx, client.OriginKey)), &o) != nil {
 		return client.Origin{Remote: direct.Remote}

@@ -288,7 +288,7 @@ func (c *coordinator) logEnd(r operation.Record) {
 func (c *coordinator) input() schedule.Input {
 	return schedule.Input{
 		Survey:     c.placing.survey,
-		Rules:      c.rules(),
+		Rules:      c.placing.rules,
 		Controller: c.placing.controller,
 		Paused:     func(name string) bool { return c.paused(everything) || c.paused(name) },
 		Requests:   c.adminRequests(),

@@ -192,7 +192,7 @@ func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 		// copy of etcd's records. Releases up to 0.4 make no such copies, so none is required just after an upgrade
 		// from one of them.
 		if !checked {
-			c.checked[f.store.Store] = saved == nil || saved.Version != 0 || c.uncopied
+			c.checked[f.store.Store] = saved.GetVersion() != 0 || c.uncopied
 		}
 		if c.vouched.Load() == nil && v.Vouched(c.checked, !t.policy.Load().Enabled()) {
 			c.vouched.Store(new(time.Now()))

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -20,9 +19,7 @@ func (s *service) ReplaceStore(ctx context.Context, req *pdpb.ReplaceStoreReques
 	resp := &pdpb.ReplaceStoreResponse{}
 	return resp, (&admin{service: s}).do(ctx, func(c *coordinator) error {
 		var refusal, obstacle error
-		var current level.Level
 		c.withView(func(v *cluster.View) {
-			current = v.Level()
 			replacements := v.Replacements()
 			if refusal = replacements.CheckCaller(req); refusal == nil {
 				obstacle = replacements.Obstacle(req, time.Now())
@@ -37,7 +34,7 @@ func (s *service) ReplaceStore(ctx context.Context, req *pdpb.ReplaceStoreReques
 		}
 		c.log.Warn("replacing a store whose data directory is unusable", "store", req.Store, "addr", req.Addr, "cause", req.Cause)
 		return c.changeStore(ctx, ident.StoreID(req.Store), func(record *metapb.Store) error {
-			cluster.MarkReplaced(record, current, time.Now())
+			cluster.MarkReplaced(record, time.Now())
 			return nil
 		})
 	})

@@ -49,7 +49,7 @@ func (s *service) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 // receiveRouter applies reports until the stream breaks, or the router stops or is refused.
 func (t *term) receiveRouter(stream pdpb.PD_AttachRouterServer, attached cluster.Attachment, router callingRouter) error {
 	for {
-		if err := stream.Send(&pdpb.RouterAck{WantsState: true}); err != nil {
+		if err := stream.Send(&pdpb.RouterAck{WantsState: true}); err != nil { // routers of 1.0.0-rc.4 read it
 			return err
 		}
 		report, err := stream.Recv()

@@ -16,7 +16,6 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
-	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -24,20 +23,17 @@ import (
 // callingRouter is what the driver knows about the router at the other end of a stream. The stream of routes and the
 // stream of reports judge it by the same rules (L17).
 type callingRouter struct {
-	id cluster.RouterCaller
-	// checksUsers is true if the router enforces the access policy, and knowsNamespaces if it also supports databases
-	// and namespaces.
-	checksUsers, knowsNamespaces bool
-	newest                       level.Level // the newest that the router supports
+	id          cluster.RouterCaller
+	checksUsers bool        // it asks for the access policy
+	newest      level.Level // the newest that the router supports
 }
 
 func (s *Server) watchingRouter(ctx context.Context, req *pdpb.WatchRoutesRequest) callingRouter {
-	return callingRouter{id: s.routerCaller(ctx), checksUsers: req.WithAccess, knowsNamespaces: req.KnowsNamespaces, newest: level.Of(req.NewestLevel)}
+	return callingRouter{id: s.routerCaller(ctx), checksUsers: req.WithAccess, newest: level.Of(req.NewestLevel)}
 }
 
 func (s *Server) reportingRouter(ctx context.Context, report *pdpb.RouterReport) callingRouter {
-	newest := level.Of(report.NewestLevel)
-	return callingRouter{id: s.routerCaller(ctx), checksUsers: newest >= meta.AccessLevel, knowsNamespaces: newest >= level.Namespaces, newest: newest}
+	return callingRouter{id: s.routerCaller(ctx), checksUsers: true, newest: level.Of(report.NewestLevel)}
 }
 
 // routerCaller names a router that sends no name, as the oldest releases do, by its host.
@@ -66,33 +62,17 @@ func (s *Server) noteUnverifiedRouter(ctx context.Context, method, remedy string
 	callingRouter{id: id}.noteRefusal(t, cluster.RouterRefusal{Lacks: "routes", Cause: "has no node certificate", Remedy: remedy, Unverified: true})
 }
 
-// admit refuses a router that is too old for the cluster, and reports it to cluster health. Such a router would serve
-// without authentication, let a namespace's users reach keys outside their namespace, or misread the data.
+// admit refuses a router that is too old for the cluster, or would serve it without authentication. It reports the
+// refusal to cluster health.
 func (r callingRouter) admit(t *term, policy *access.Policy) error {
-	var at level.Level
-	t.withView(func(v *cluster.View) { at = v.Level() })
-	// The remedy must name a level that passes all of the checks below.
-	var floor level.Level
-	if at >= level.Pruning {
-		floor = min(at, level.Ancestry)
-	}
+	why := cluster.RouterRefusal{Lacks: "routes", Remedy: fmt.Sprintf("install a release whose --version shows feature level %d or higher", level.Oldest)}
 	switch {
+	case r.newest < level.Oldest:
+		why.Cause = "is too old for this cluster"
 	case policy.Enabled() && !r.checksUsers:
-		return r.refuseAsTooOld(t, "check the users of this cluster", max(floor, meta.AccessLevel))
-	case policy.HasKeyspaces() && !r.knowsNamespaces:
-		return r.refuseAsTooOld(t, "keep databases and namespaces apart", max(floor, level.Namespaces))
-	case at >= level.Pruning && r.newest < level.Pruning: // C37
-		return r.refuseAsTooOld(t, "run scripts on sorted sets that are being pruned", floor)
-	case at >= level.Ancestry && r.newest < level.Ancestry: // F28
-		return r.refuseAsTooOld(t, "resume the watches of other routers", floor)
-	}
-	return nil
-}
-
-func (r callingRouter) refuseAsTooOld(t *term, task string, needs level.Level) error {
-	why := cluster.RouterRefusal{
-		Lacks: "routes", Cause: "is too old to " + task,
-		Remedy: fmt.Sprintf("install a release whose --version shows feature level %d or higher", needs),
+		why.Cause = "does not check the users of this cluster"
+	default:
+		return nil
 	}
 	r.noteRefusal(t, why)
 	return status.Errorf(codes.FailedPrecondition, "this router %s: %s", why.Cause, why.Remedy)

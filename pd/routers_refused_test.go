@@ -39,7 +39,7 @@ func TestBothStreamsRefuseAnOldRouterAndHealthNamesIt(t *testing.T) {
 		return client.Caller{Member: "router at " + addr}.Outgoing(slowCall(t))
 	}
 	watch := func(addr string, newest level.Level) error {
-		req := &pdpb.WatchRoutesRequest{WithAccess: newest > level.First, KnowsNamespaces: newest >= level.Namespaces, NewestLevel: uint32(newest)}
+		req := &pdpb.WatchRoutesRequest{WithAccess: true, NewestLevel: uint32(newest)}
 		stream, _ := driver.WatchRoutes(from(addr), req)
 		_, err := stream.Recv()
 		return err
@@ -50,22 +50,28 @@ func TestBothStreamsRefuseAnOldRouterAndHealthNamesIt(t *testing.T) {
 		_, err := stream.Recv()
 		return err
 	}
-	for newest, cause := range map[level.Level]string{
-		level.First: "too old to check the users", level.Collections: "too old to keep databases", level.Pruning - 1: "too old to run scripts",
-		level.Ancestry - 1: "too old to resume the watches",
-	} {
+	const cause = "too old for this cluster"
+	for _, newest := range []level.Level{0, level.Oldest - 1} {
 		for addr, call := range map[string]func(string, level.Level) error{"watches:1": watch, "attaches:1": attach} {
 			err := call(addr, newest)
 			wantError(t, err, cause)
-			wantError(t, err, fmt.Sprint("feature level ", level.Ancestry))
+			wantError(t, err, fmt.Sprint("feature level ", level.Oldest))
 			if got := refusalOf(t, admin, addr); !strings.Contains(got, cause) {
 				t.Errorf("%s at level %d: health says %q", addr, newest, got)
 			}
-			if err := watch(addr, level.Newest); err != nil || refusalOf(t, admin, addr) != "" {
+			if err := watch(addr, level.Oldest); err != nil || refusalOf(t, admin, addr) != "" {
 				t.Errorf("%s after its upgrade: %v, %q", addr, err, refusalOf(t, admin, addr))
 			}
 		}
 	}
+}
+
+func TestAWatchWithoutTheUsersGetsNoRoutesOfAProtectedCluster(t *testing.T) {
+	t.Parallel()
+	p, _ := startProtected(t)
+	stream, _ := stub(t, p.Addr()).WatchRoutes(slowCall(t), &pdpb.WatchRoutesRequest{NewestLevel: uint32(level.Newest)})
+	_, err := stream.Recv()
+	wantError(t, err, "does not check the users")
 }
 
 func TestAnUntrustedRouterIsNamedAndToldWhy(t *testing.T) {
@@ -94,7 +100,7 @@ func TestAnUntrustedRouterIsNamedAndToldWhy(t *testing.T) {
 	waittest.Until(t, "health names the router that attaches", func() bool { return refusalOf(t, admin, "attaches:1") != "" })
 }
 
-// A call that an older follower has forwarded passes the check of certificates, but is not trusted.
+// A forwarded call without its origin passes the check of certificates, but is not trusted.
 func TestARouterThatMayNotHaveTheUsersIsNamed(t *testing.T) {
 	t.Parallel()
 	p, admin := startProtected(t)

@@ -104,7 +104,7 @@ func TestPeersLearnOfAStoreThatRetriedRegistration(t *testing.T) {
 // watcher collects updates of routes.
 func watch(t *testing.T, addr string, from *pdpb.RouteVersion) func() *pdpb.RouteUpdate {
 	t.Helper()
-	stream, err := stub(t, addr).WatchRoutes(t.Context(), &pdpb.WatchRoutesRequest{From: from, NewestLevel: uint32(level.Newest), KnowsNamespaces: true})
+	stream, err := stub(t, addr).WatchRoutes(t.Context(), &pdpb.WatchRoutesRequest{From: from, NewestLevel: uint32(level.Newest)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,8 +26,8 @@ func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.
 		for _, s := range placement.Settings() {
 			resp.Settings = append(resp.Settings, &pdpb.Setting{
 				Name: s.Name, About: s.About,
-				Value:        s.Value(c.rules()),
-				DefaultValue: s.Value(placement.Rules{}.WithDefaults().For(c.placing.survey)),
+				Value:        s.Value(c.placing.rules),
+				DefaultValue: s.Value(placement.Rules{}.WithDefaults()),
 			})
 		}
 		resp.Settings = append(resp.Settings, c.durabilitySettings()...)
@@ -52,7 +52,7 @@ func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdp
 		if err := c.checkConfirmed(req); err != nil {
 			return err
 		}
-		before := c.rules()
+		before := c.placing.rules
 		err = c.updateConfig(ctx, func(s *pdpb.SchedulerRecord) (err error) {
 			s.Settings, err = placement.Change(s.Settings, req.Name, req.Value)
 			if err != nil {
@@ -70,23 +70,13 @@ func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdp
 	return resp, err
 }
 
-// rules returns the current settings that govern where replicas are placed.
-func (c *coordinator) rules() placement.Rules { return c.placing.rules.For(c.placing.survey) }
-
 // checkConfirmed refuses a risky change of a setting, unless the request says that the administrator has confirmed
 // the warning.
 func (c *coordinator) checkConfirmed(req *pdpb.SetConfigRequest) error {
-	var consequence string
-	switch {
-	case req.Name == placement.SplitAutoSetting && req.Value == "on" && c.placing.survey.SplitHazard != "":
-		consequence = pdpb.SplitConsequence
-	case req.Name == placement.TxnSyncSetting && req.Value == "off":
-		consequence = pdpb.TxnSyncConsequence
-	}
-	if consequence == "" || req.Confirmed {
+	if req.Name != placement.TxnSyncSetting || req.Value != "off" || req.Confirmed {
 		return nil
 	}
-	return meta.Refuse("%s=%s needs a confirmation, which the miructl of this release asks for. %s", req.Name, req.Value, consequence)
+	return meta.Refuse("%s=%s needs a confirmation. %s", req.Name, req.Value, pdpb.TxnSyncConsequence)
 }
 
 // describeChange returns the message for a changed setting. It warns if shards now survive fewer failures.
@@ -95,7 +85,7 @@ func (c *coordinator) describeChange(name string, before placement.Rules) []stri
 	if !known {
 		return []string{name + " is removed"}
 	}
-	after := c.rules()
+	after := c.placing.rules
 	lines := []string{fmt.Sprintf("%s is now %s (was %s)", name, cmp.Or(s.Value(after), "empty"), cmp.Or(s.Value(before), "empty"))}
 	if after.Replicas < before.Replicas {
 		lines = append(lines, survival(after.Replicas))
@@ -143,7 +133,7 @@ func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Inp
 		return in, meta.Refuse("%v", err)
 	}
 	rules, _ := placement.RulesOf(settings)
-	in.Rules = rules.For(in.Survey)
+	in.Rules = rules
 	// Take a survey of the cluster's state as it would be under the proposed settings. The settings affect that
 	// state, for example which stores count as lost. So apply them just for the survey, and then restore the real
 	// ones.

@@ -28,12 +28,7 @@ func (a *admin) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*p
 				return err
 			}
 		}
-		var breaks bool
-		c.withView(func(v *cluster.View) { breaks = v.SplitBreaksPrograms(ident.ShardID(req.Shard)) })
-		if breaks {
-			resp.Consequence = pdpb.SplitConsequence
-		}
-		record, err := c.splitOnRequest(ctx, req, breaks)
+		record, err := c.splitOnRequest(ctx, req)
 		if err != nil {
 			return err
 		}
@@ -45,7 +40,7 @@ func (a *admin) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*p
 
 // splitOnRequest begins the split that an administrator has requested, and returns the new record of the shard being
 // split. In a dry run it only returns the record that would be written.
-func (c *coordinator) splitOnRequest(ctx context.Context, req *pdpb.SplitShardRequest, needsConfirmation bool) (record *metapb.Shard, err error) {
+func (c *coordinator) splitOnRequest(ctx context.Context, req *pdpb.SplitShardRequest) (record *metapb.Shard, err error) {
 	id, now := ident.ShardID(req.Shard), time.Now()
 	if was := c.shards[id].Shard; req.Nonce != 0 && was.GetSplit().GetNonce() == req.Nonce {
 		return was, nil // This request has already begun the split, and is being retried after a lost response.
@@ -54,12 +49,9 @@ func (c *coordinator) splitOnRequest(ctx context.Context, req *pdpb.SplitShardRe
 		return nil, err
 	}
 	origin := cluster.SplitOrigin{By: "admin", Why: "requested by an administrator", Nonce: req.Nonce}
-	switch {
-	case req.DryRun:
+	if req.DryRun {
 		c.withView(func(v *cluster.View) { record = v.BeginSplit(id, 0, origin, now).Parent })
 		return record, nil
-	case needsConfirmation && !req.Confirmed:
-		return nil, meta.Refuse("the split of shard %v needs a confirmation. %s", id, pdpb.SplitConsequence)
 	}
 	return c.beginSplit(ctx, id, origin)
 }

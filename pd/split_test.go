@@ -73,7 +73,7 @@ func TestASplitIsAnOperationThatSurvivesAFailoverAndCanBeCancelled(t *testing.T)
 	})
 	var op *pdpb.Operator
 	for range 2 {
-		resp, err := split(slowCall(t), &pdpb.SplitShardRequest{Shard: 1, Confirmed: true, Nonce: 5})
+		resp, err := split(slowCall(t), &pdpb.SplitShardRequest{Shard: 1, Nonce: 5})
 		if op = resp.GetOperator(); err != nil || !slices.Equal(op.Children, []uint64{2, 3}) || op.Step != 1 {
 			t.Fatalf("began %v: %v", op, err)
 		}

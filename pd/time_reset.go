@@ -4,10 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/health"
-	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -21,12 +19,11 @@ func (a *admin) ResetTime(context.Context, *pdpb.ResetTimeRequest) (*pdpb.ResetT
 	if err != nil {
 		return nil, err
 	}
-	var at level.Level
 	var shards []cluster.ShardFacts
 	var expired []health.Issue
 	t.withView(func(v *cluster.View) {
 		in := v.Inspect(time.Now())
-		at, shards, expired = v.Level(), in.Shards(), health.EarlyExpiries(in)
+		shards, expired = in.Shards(), health.EarlyExpiries(in)
 	})
 	resp := &pdpb.ResetTimeResponse{}
 	for _, issue := range expired {
@@ -47,10 +44,6 @@ func (a *admin) ResetTime(context.Context, *pdpb.ResetTimeRequest) (*pdpb.ResetT
 	}
 	if resp.Pending == 0 {
 		return resp, nil
-	}
-	if at < level.Clocks {
-		return nil, a.service.statusOf(t, meta.Refuse("setting the time back needs feature level %d, and the cluster is at level %d: "+
-			"upgrade all processes, and run `miructl cluster level raise`", level.Clocks, at))
 	}
 	t.timeResetAsked.Store(new(time.Now()))
 	return resp, nil

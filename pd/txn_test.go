@@ -38,7 +38,7 @@ func TestTxnSyncOffNeedsAConfirmationAndReachesTheStores(t *testing.T) {
 	waittest.Until(t, "the store syncs again", func() bool { return !s.txnSyncOff.Load() })
 }
 
-func TestAutomaticSplitsAreTheDefaultWithTransactions(t *testing.T) {
+func TestAutomaticSplitsAreTheDefault(t *testing.T) {
 	t.Parallel()
 	c, _ := startNewest(t)
 	waittest.Until(t, "split.auto is on", func() bool {
@@ -47,10 +47,6 @@ func TestAutomaticSplitsAreTheDefaultWithTransactions(t *testing.T) {
 			return s.Name == "split.auto" && s.Value == "on" && s.DefaultValue == "on"
 		})
 	})
-	why, err := c.Why(slowCall(t), &pdpb.WhyRequest{Shard: 1})
-	if err != nil || !strings.Contains(why.String(), "split.auto is on by default") {
-		t.Errorf("why: %v, %v", why, err)
-	}
 	for _, change := range [][2]string{{"off", "off (was on)"}, {"on", "on (was off)"}} {
 		got, err := c.ChangeSetting(slowCall(t), &pdpb.SetConfigRequest{Name: "split.auto", Value: change[0]})
 		if err != nil || got.Statement[0] != "split.auto is now "+change[1] {

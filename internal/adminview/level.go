@@ -31,23 +31,9 @@ type Features struct {
 	Adds  string      `json:"adds"`
 }
 
-// features has each level above the first. docs/internals/levels.md has the details.
+// features has each level above the floor. docs/internals/levels.md has the details.
 var features = []Features{
-	{2, "SETBIT"},
-	{3, "transactions within one {tag}; users and roles"},
-	{4, "splits of shards"},
-	{5, "watches, keyspace events and client-side caching"},
-	{6, "transactions and scripts over any keys"},
-	{7, "hashes, lists, sets, sorted sets and streams"},
-	{8, "databases and namespaces; continuous backups and standbys; the expiry of hash fields"},
-	{9, "caches that evict; the verification of replicas; changes of the durability"},
-	{10, "the Redis mode cluster; switching read leases; the deletion of leftover data"},
-	{11, "miructl cluster reset-time"},
-	{12, "fields and members above 64 KiB; replies and writes of scripts above 8 MiB; long searches in lists"},
-	{13, "spreading a namespace; restoring one in place"},
-	{14, "ranges in transactions; whole commits in watches; bitmaps above 4 MiB; Redis functions"},
-	{15, "etcd's API; Redis strings of 64 MiB; backups, standbys and watches notice a return to volume snapshots; scripts end while their keys expire"},
-	{16, "FLUSHDB and FLUSHALL of more than 16,384 keys"},
+	{level.Flushes, "FLUSHDB and FLUSHALL of more than 16,384 keys"},
 }
 
 // LevelOf extracts the cluster's feature level, and what prevents raising it, from the placement driver's status

@@ -27,7 +27,7 @@ type Store struct {
 	LogBytes        uint64            `json:"log_bytes"`
 	LogLimitBytes   uint64            `json:"log_limit_bytes"`
 	LogState        string            `json:"log_state"`
-	// Process is nil for a store that has not reported to this placement driver, or is of an older release.
+	// Process is nil for a store that has not reported to this placement driver.
 	Process *Process `json:"process,omitempty"`
 }
 
@@ -96,7 +96,7 @@ func weightOf(s *pdpb.StoreStatus) float64 {
 	case s.Weight != nil:
 		return math.Round(*s.Weight*1000) / 1000
 	}
-	return 1 // an older placement driver ignores the sizes of disks
+	return 1
 }
 
 // StateText returns the lower-case name of a store's state, for display.

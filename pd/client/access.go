@@ -3,17 +3,11 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
-	"slices"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -24,12 +18,6 @@ const (
 	RemoteKey    = "miruvor-remote"
 	TokenNameKey = "miruvor-token-name-bin"
 )
-
-// errNoUsers means that the router requires authentication, but the driver's release is too old to support users. A
-// driver of such a release normally cannot lead a cluster that has users. It is either a former leader, or runs on an
-// old copy of etcd. After this error, the router tries another driver.
-var errNoUsers = errors.New("this cluster has users, and the placement driver is too old to know them: " +
-	"upgrade it, or restart this router to serve without users")
 
 // OnBehalfOf returns a context whose calls have the rights of a user that the router has authenticated.
 func OnBehalfOf(ctx context.Context, user, remote string) context.Context {
@@ -50,9 +38,6 @@ func (c *Client) GetAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 // ExportAccess returns the whole access policy, including the salts and hashes of passwords and tokens.
 func (c *Client) ExportAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 	resp, err := callAccess(ctx, c, "export users", pdpb.AccessClient.ExportAccess, &pdpb.ExportAccessRequest{KnowsNamespaces: true})
-	if status.Code(err) == codes.Unimplemented {
-		err = refusal{status.Error(codes.Unimplemented, "the placement driver runs a release that cannot export the hashes of users: upgrade it")}
-	}
 	return resp.GetPolicy(), err
 }
 
@@ -79,83 +64,25 @@ func (c *Client) MirrorAccess(ctx context.Context, edit func(*pdpb.AccessPolicy)
 
 func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	for range maxEdits {
-		read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
+		policy, err := c.GetAccess(ctx)
 		if err != nil {
 			return nil, err
 		}
-		policy := read.GetPolicy()
-		// atLevel is true if the cluster's feature level supports namespaces. Only then does the driver fill in
-		// Keyspaces. At a lower level, the edit must not add namespaces. A driver of an older release could still
-		// become leader, and would drop the namespaces.
-		atLevel := policy.GetKeyspaces() != pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
 		if err := edit(policy); err != nil {
 			return nil, err
 		}
-		if !atLevel && namesNamespace(policy) {
-			return nil, refusal{status.Error(codes.FailedPrecondition, noNamespaces)}
-		}
-		limitsStorage := hasStorageQuota(policy)
-		if limitsStorage && !read.KnowsStorageQuotas {
-			return nil, refusal{status.Error(codes.Unimplemented, noStorageQuotas)}
-		}
-		if access.HasCache(policy) && !read.KnowsEviction {
-			return nil, refusal{status.Error(codes.FailedPrecondition, noEviction)}
-		}
-		if access.HasKeyspaceEvents(policy) && !read.KnowsKeyspaceEvents {
-			return nil, refusal{status.Error(codes.FailedPrecondition, noKeyspaceEvents)}
-		}
-		if access.HasRedisCluster(policy) && !read.KnowsRedisCluster {
-			return nil, refusal{status.Error(codes.FailedPrecondition, noRedisCluster)}
-		}
-		if access.HasEtcd(policy) && !read.KnowsEtcd {
-			return nil, refusal{status.Error(codes.FailedPrecondition, noEtcd)}
-		}
-		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), KnowsStorageQuotas: true, KnowsNamespaces: true, Local: local}
-		req.KnowsEviction = true
+		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), Local: local, KnowsStorageQuotas: true, KnowsNamespaces: true, KnowsEviction: true}
 		resp, err := callAccess(ctx, c, "change users", pdpb.AccessClient.SetAccess, req)
-		switch {
-		case resp.GetConflict():
-		case err == nil && limitsStorage && !resp.KnowsStorageQuotas:
-			return nil, errors.New("the quota of storage was left out, because another driver has taken over: " + noStorageQuotas)
-		default:
+		if !resp.GetConflict() {
 			return resp, err
 		}
 	}
 	return nil, errors.New("other administrators keep changing users and roles: try again")
 }
 
-const noStorageQuotas = "the placement driver runs a release without quotas of storage: upgrade all drivers and routers"
-
-func hasStorageQuota(p *pdpb.AccessPolicy) bool {
-	limits := func(u *pdpb.User) bool { return u.GetQuota().GetStorageBytes() > 0 }
-	return p.GetQuota().GetStorageBytes() > 0 || slices.ContainsFunc(p.GetUsers(), limits)
-}
-
-var noEviction = fmt.Sprintf("eviction needs feature level %d: upgrade all processes, then see miructl cluster level", level.Eviction)
-
-var noKeyspaceEvents = fmt.Sprintf("a stored notify-keyspace-events needs feature level %d: upgrade all processes, then see miructl cluster level",
-	level.Settings)
-
-var noRedisCluster = fmt.Sprintf("the Redis mode cluster needs feature level %d: upgrade all processes, then see miructl cluster level", level.Repair)
-
-var noEtcd = fmt.Sprintf("an etcd needs feature level %d: upgrade all processes, then see miructl cluster level", level.Etcd)
-
-var noNamespaces = fmt.Sprintf("namespaces need feature level %d: upgrade all processes, then see miructl cluster level", level.Namespaces)
-
-func namesNamespace(p *pdpb.AccessPolicy) bool {
-	return len(p.GetNamespaces()) > 0 || slices.ContainsFunc(p.GetUsers(), func(u *pdpb.User) bool {
-		return u.Namespace != "" || slices.ContainsFunc(u.Tokens, func(s *pdpb.Secret) bool { return s.Namespace != "" })
-	})
-}
-
-// ListNamespaces returns the namespaces that the caller may see. The list is empty if the driver's release is too old
-// for namespaces.
+// ListNamespaces returns the namespaces that the caller may see.
 func (c *Client) ListNamespaces(ctx context.Context) (*pdpb.ListNamespacesResponse, error) {
-	resp, err := callAccess(ctx, c, "list namespaces", pdpb.AccessClient.ListNamespaces, &pdpb.ListNamespacesRequest{})
-	if status.Code(err) == codes.Unimplemented {
-		return &pdpb.ListNamespacesResponse{Obstacle: noNamespaces}, nil
-	}
-	return resp, err
+	return callAccess(ctx, c, "list namespaces", pdpb.AccessClient.ListNamespaces, &pdpb.ListNamespacesRequest{})
 }
 
 // WhoAmI describes the caller.
@@ -177,9 +104,5 @@ func callAccess[Req, Resp any](ctx context.Context, c *Client, what string,
 		resp, err = method(pdpb.NewAccessClient(at.conn), ctx, req)
 		return err
 	})
-	if status.Code(err) == codes.Unimplemented {
-		err = refusal{status.Error(codes.Unimplemented,
-			"the placement driver runs a release without users, roles and quotas: upgrade all processes, then see miructl cluster level")}
-	}
 	return resp, err
 }

@@ -55,8 +55,6 @@ func (f *accessFence) checkSuccessor(next *pdpb.AccessPolicy) error {
 	switch {
 	case !enforced.GetEnabled():
 		return nil
-	case next == nil:
-		return errNoUsers
 	case next.Revision < enforced.Revision:
 		return fmt.Errorf("the placement driver has revision %d of the users, and the router revision %d", next.Revision, enforced.Revision)
 	case descends(next, enforced):
@@ -70,7 +68,7 @@ func (f *accessFence) checkSuccessor(next *pdpb.AccessPolicy) error {
 }
 
 // descends reports whether a policy lists the nonce (the random ID) of an earlier policy's last edit. The list begins
-// with the newest edit. It may lack some, because older releases add no nonce when users change their own passwords.
+// with the newest edit.
 func descends(later, earlier *pdpb.AccessPolicy) bool {
 	edits, listed := later.Revision-earlier.Revision, len(later.Nonces)
 	if len(earlier.Nonces) > 0 {

@@ -12,20 +12,18 @@ func TestARouterAcceptsOnlyEditsOfThePolicyThatItEnforces(t *testing.T) {
 		next     *pdpb.AccessPolicy
 		accepted bool
 	}{
-		"the same":                   {enforced, true},
-		"turned off":                 {&pdpb.AccessPolicy{Revision: 6, Nonces: []uint64{66, 55, 44}}, true},
-		"from before it was on":      {&pdpb.AccessPolicy{Revision: 4, Nonces: []uint64{44}}, false},
-		"old, and edited since":      {&pdpb.AccessPolicy{Revision: 6, Nonces: []uint64{2, 1, 44}}, false},
-		"with earlier passwords":     {&pdpb.AccessPolicy{Revision: 4, Enabled: true}, false},
-		"edited":                     {&pdpb.AccessPolicy{Revision: 7, Enabled: true, Nonces: []uint64{77, 66, 55, 44}}, true},
-		"edited without a nonce":     {&pdpb.AccessPolicy{Revision: 6, Enabled: true, Nonces: []uint64{55, 44}}, true},
-		"another at this revision":   {&pdpb.AccessPolicy{Revision: 5, Enabled: true, Nonces: []uint64{1, 44}}, false},
-		"another at a later one":     {&pdpb.AccessPolicy{Revision: 6, Enabled: true, Nonces: []uint64{2, 1, 44}}, false},
-		"parted without a nonce":     {&pdpb.AccessPolicy{Revision: 5, Enabled: true, Nonces: []uint64{1, 55, 44}}, false},
-		"off at this revision":       {&pdpb.AccessPolicy{Revision: 5, Nonces: []uint64{55, 44}}, false},
-		"too late to tell":           {&pdpb.AccessPolicy{Revision: 5 + MaxNonces, Enabled: true}, true},
-		"too late to tell, and off":  {&pdpb.AccessPolicy{Revision: 5 + MaxNonces}, false},
-		"of a release without users": {nil, false},
+		"the same":                  {enforced, true},
+		"turned off":                {&pdpb.AccessPolicy{Revision: 6, Nonces: []uint64{66, 55, 44}}, true},
+		"from before it was on":     {&pdpb.AccessPolicy{Revision: 4, Nonces: []uint64{44}}, false},
+		"old, and edited since":     {&pdpb.AccessPolicy{Revision: 6, Nonces: []uint64{2, 1, 44}}, false},
+		"with earlier passwords":    {&pdpb.AccessPolicy{Revision: 4, Enabled: true}, false},
+		"edited":                    {&pdpb.AccessPolicy{Revision: 7, Enabled: true, Nonces: []uint64{77, 66, 55, 44}}, true},
+		"another at this revision":  {&pdpb.AccessPolicy{Revision: 5, Enabled: true, Nonces: []uint64{1, 44}}, false},
+		"another at a later one":    {&pdpb.AccessPolicy{Revision: 6, Enabled: true, Nonces: []uint64{2, 1, 44}}, false},
+		"parted without a nonce":    {&pdpb.AccessPolicy{Revision: 5, Enabled: true, Nonces: []uint64{1, 55, 44}}, false},
+		"off at this revision":      {&pdpb.AccessPolicy{Revision: 5, Nonces: []uint64{55, 44}}, false},
+		"too late to tell":          {&pdpb.AccessPolicy{Revision: 5 + MaxNonces, Enabled: true}, true},
+		"too late to tell, and off": {&pdpb.AccessPolicy{Revision: 5 + MaxNonces}, false},
 	} {
 		var f accessFence
 		f.advance(&pdpb.RouteUpdate{Cluster: 1, Access: enforced})

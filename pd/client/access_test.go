@@ -76,12 +76,3 @@ func TestDistrustRefusesOnlyARouterWithoutUsers(t *testing.T) {
 		}
 	})
 }
-
-func TestADriverWithoutUsersIsExplained(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		_, err := open(t, nil, serve(t, policyPD{})).GetAccess(t.Context())
-		if !Refused(err) || !strings.Contains(err.Error(), "upgrade all processes") {
-			t.Error(err)
-		}
-	})
-}

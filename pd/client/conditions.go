@@ -27,7 +27,7 @@ const (
 // Err returns an error that has the condition.
 func (c Condition) Err(text string) error { return conditionError{c, text} }
 
-// Holds reports whether an error has the condition. An error that an older release has made or forwarded has none.
+// Holds reports whether an error has the condition.
 func (c Condition) Holds(err error) bool {
 	if own, ok := errors.AsType[conditionError](err); ok {
 		return own.condition == c

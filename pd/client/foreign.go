@@ -18,8 +18,8 @@ import (
 
 // A placement driver that starts with an empty directory creates a new cluster at the old cluster's address.
 // Processes of the old cluster must not follow that driver. So a client that knows its cluster sends the cluster ID
-// with every call, and a driver of another cluster refuses the call. Drivers of older releases ignore the ID, so the
-// client also checks the responses.
+// with every call, and a driver of another cluster refuses the call. A call may have begun before the client knew
+// the ID, so the client also checks the responses.
 
 // Metadata keys that identify the caller.
 const (

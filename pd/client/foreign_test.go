@@ -10,13 +10,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// olderPD ignores the cluster ID in the metadata, as older releases do.
-type olderPD struct {
+// namedPD names its cluster in its responses. It checks the caller's cluster only when a router attaches.
+type namedPD struct {
 	pdpb.UnimplementedPDServer
 	cluster uint64
 	routers atomic.Int32 // attached now
@@ -35,27 +36,30 @@ func serve(t *testing.T, pd pdpb.PDServer) string {
 	return l.Addr().String()
 }
 
-func (p *olderPD) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
+func (p *namedPD) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	return &pdpb.DiscoverResponse{Cluster: p.cluster}, nil
 }
 
-func (p *olderPD) ClusterStatus(context.Context, *pdpb.ClusterStatusRequest) (*pdpb.ClusterStatusResponse, error) {
+func (p *namedPD) ClusterStatus(context.Context, *pdpb.ClusterStatusRequest) (*pdpb.ClusterStatusResponse, error) {
 	return &pdpb.ClusterStatusResponse{Cluster: p.cluster}, nil
 }
 
-func (p *olderPD) Register(context.Context, *pdpb.RegisterRequest) (*pdpb.RegisterResponse, error) {
+func (p *namedPD) Register(context.Context, *pdpb.RegisterRequest) (*pdpb.RegisterResponse, error) {
 	return nil, status.Errorf(codes.FailedPrecondition, "refused by cluster %d", p.cluster)
 }
 
-func (p *olderPD) Heartbeat(pdpb.PD_HeartbeatServer) error {
+func (p *namedPD) Heartbeat(pdpb.PD_HeartbeatServer) error {
 	return status.Errorf(codes.FailedPrecondition, "refused by cluster %d", p.cluster)
 }
 
-func (p *olderPD) WatchRoutes(_ *pdpb.WatchRoutesRequest, stream pdpb.PD_WatchRoutesServer) error {
+func (p *namedPD) WatchRoutes(_ *pdpb.WatchRoutesRequest, stream pdpb.PD_WatchRoutesServer) error {
 	return stream.Send(&pdpb.RouteUpdate{Cluster: p.cluster, Full: true, Routes: []*pdpb.Route{{Shard: 1}}})
 }
 
-func (p *olderPD) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
+func (p *namedPD) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
+	if own, meant := ident.ClusterID(p.cluster), CallerOf(stream.Context()).Cluster; own.Conflicts(meant) {
+		return (&ForeignError{Driver: own, Caller: meant}).Refusal()
+	}
 	p.routers.Add(1)
 	defer p.routers.Add(-1)
 	stream.Send(&pdpb.RouterAck{})
@@ -65,7 +69,7 @@ func (p *olderPD) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 
 func TestAMemberAcceptsResponsesAndRefusalsOnlyFromItsCluster(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		addrs := []string{serve(t, &olderPD{cluster: 2}), serve(t, pdpb.UnimplementedPDServer{}), serve(t, &olderPD{cluster: 1})}
+		addrs := []string{serve(t, &namedPD{cluster: 2}), serve(t, pdpb.UnimplementedPDServer{}), serve(t, &namedPD{cluster: 1})}
 		member := func() *Client {
 			c := open(t, nil, addrs...)
 			c.options.Member = "store"
@@ -96,7 +100,7 @@ func TestAMemberAcceptsResponsesAndRefusalsOnlyFromItsCluster(t *testing.T) {
 
 func TestARouterLeavesAForeignDriverOnceItKnowsItsCluster(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		foreign, own := &olderPD{cluster: 2}, &olderPD{cluster: 1}
+		foreign, own := &namedPD{cluster: 2}, &namedPD{cluster: 1}
 		c := open(t, nil, serve(t, foreign), serve(t, own))
 		c.options.Member = "router"
 		go c.AttachRouter(t.Context(), &pdpb.RouterReport{})
@@ -108,7 +112,7 @@ func TestARouterLeavesAForeignDriverOnceItKnowsItsCluster(t *testing.T) {
 
 func TestAToolThatFindsOnlyForeignDriversIsRefused(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		c := open(t, nil, serve(t, &olderPD{cluster: 2}))
+		c := open(t, nil, serve(t, &namedPD{cluster: 2}))
 		c.Bind(1)
 		_, err := c.ClusterStatus(t.Context())
 		if !Refused(err) || !strings.Contains(err.Error(), "cluster 0000000000000002, not to cluster 0000000000000001") {

@@ -6,8 +6,6 @@ import (
 	"slices"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -166,8 +164,5 @@ func placement[Req, Resp any](ctx context.Context, p Placement, what string,
 		resp, err = method(pdpb.NewPlacementClient(at.conn), ctx, req)
 		return err
 	})
-	if status.Code(err) == codes.Unimplemented {
-		err = refusal{status.Errorf(codes.Unimplemented, "%s: the placement driver runs a release without this call: upgrade it", what)}
-	}
 	return resp, err
 }

@@ -23,11 +23,6 @@ func (c *Client) AttachRouter(ctx context.Context, self *pdpb.RouterReport) erro
 // the context ends, it tells the driver that the router is stopping.
 func (c *Client) ReportRouter(ctx context.Context, self *pdpb.RouterReport, state RouterState) error {
 	return c.runStream(ctx, "attach router", func(attempt context.Context, at endpoint, alive func()) error {
-		// Check first that the driver belongs to this router's cluster. Drivers of older releases do not check that,
-		// and would direct another cluster's clients to this router.
-		if _, err := c.identify(attempt, at, &pdpb.DiscoverRequest{}); isForeign(err) {
-			return err
-		}
 		lingering, cancel := linger(attempt, announceTimeout)
 		defer cancel()
 		stream, err := pdpb.NewPDClient(at.conn).AttachRouter(lingering)
@@ -36,14 +31,13 @@ func (c *Client) ReportRouter(ctx context.Context, self *pdpb.RouterReport, stat
 		}
 		// A failed Send says only that the stream is broken; Recv says why.
 		_ = stream.Send(self)
-		ack, err := stream.Recv()
-		if err != nil {
+		if _, err := stream.Recv(); err != nil {
 			return err
 		}
 		alive()
 		ended := make(chan error, 1)
 		go func() { ended <- discardAcks(stream) }()
-		if state != nil && ack.WantsState {
+		if state != nil {
 			return c.sendStates(ctx, stream, self, state, ended)
 		}
 		defer context.AfterFunc(attempt, cancel)()

@@ -142,8 +142,9 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 // before apply(), so a router never has routes without a policy. A nil policy, passed about once per second, confirms
 // that nothing has changed.
 //
-// If a driver is too old to send a policy, enforce() gets an empty policy. Once authentication is on, the client
-// skips any driver whose policy is outdated (access_fence.go).
+// If a stream begins without a policy, enforce() gets an empty one, from which the router finds that the cluster is
+// below the floor (L20). Once authentication is on, the client skips any driver whose policy is outdated
+// (access_fence.go).
 func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	var seen *pdpb.RouteVersion
 	distrusting := map[string]bool{}
@@ -169,7 +170,10 @@ func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.Rout
 			if err := c.caller().checkResponse(update); err != nil {
 				return err
 			}
-			if enforce != nil && (first || update.Access != nil) {
+			if enforce != nil && first && update.Access == nil {
+				update.Access = &pdpb.AccessPolicy{}
+			}
+			if enforce != nil && update.Access != nil {
 				if err := c.policy.advance(update); err != nil {
 					return err
 				}
@@ -179,9 +183,6 @@ func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.Rout
 			}
 			alive()
 			if enforce != nil {
-				if first && update.Access == nil {
-					update.Access = &pdpb.AccessPolicy{}
-				}
 				enforce(update.Access)
 			}
 			if update.AccessOnly {

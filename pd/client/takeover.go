@@ -5,7 +5,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -35,18 +34,14 @@ func CallID(ctx context.Context) uint64 {
 	return id
 }
 
-// takeoverText begins the error of a new leading driver that waits for the stores' reports. It is frozen, because
-// releases up to 1.0.0-rc.2 send, forward and recognize that error only as a text.
-const takeoverText = "this placement driver has only just begun to lead"
-
 // NotYet returns the error with which a new leading driver tells the caller to retry, because the answer depends on
 // store reports that have not arrived yet.
-func NotYet(why string) error { return takingOver.Err(takeoverText + ": " + why) }
+func NotYet(why string) error {
+	return takingOver.Err("this placement driver has only just begun to lead: " + why)
+}
 
 // TakingOver reports whether a call has failed because a new leading driver is not ready to answer it (see NotYet).
-func TakingOver(err error) bool {
-	return err != nil && !Refused(err) && (takingOver.Holds(err) || strings.Contains(err.Error(), takeoverText))
-}
+func TakingOver(err error) bool { return !Refused(err) && takingOver.Holds(err) }
 
 // SetTimeout sets the timeout of all later calls. Do not call it while another call is running.
 //

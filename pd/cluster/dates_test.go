@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -21,7 +20,7 @@ func newDatedWorld(t *testing.T, off time.Duration) datedWorld {
 	w.now = time.Now()
 	at := w.now.Add(off)
 	w.register(4, 1)
-	MarkReplaced(w.stores[4].record, level.Repair, at)
+	MarkReplaced(w.stores[4].record, at)
 	w.shards[1].record.EarlierLosses = []*metapb.Loss{{AtMs: uint64(at.UnixMilli() - 1)}}
 	w.shards[1].record.Split = &metapb.Split{State: metapb.SplitState_SPLIT_STATE_VOID, EndedMs: at.UnixMilli()}
 	return datedWorld{w}
@@ -72,7 +71,6 @@ func TestARequestedVerificationEndsAfterTheClockStepsBack(t *testing.T) {
 
 func TestACopyWithoutRoomIsVerifiedAfterTheClockStepsBack(t *testing.T) {
 	w := formed(t)
-	w.SetLevel(level.Verify)
 	for store := 1; store <= 2; store++ {
 		r := running(1, store, 1, 1)
 		r.Applied, r.Durable = 50, 50

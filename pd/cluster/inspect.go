@@ -132,12 +132,3 @@ func (in Inspector) Namespaces() NamespaceFacts {
 		Blocked: key != nil && v.namespaces.state == pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING,
 	}
 }
-
-// IgnoringQuotas names the processes whose release is too old to enforce storage quotas. It returns nil if the
-// cluster has no such quotas.
-func (in Inspector) IgnoringQuotas() []string {
-	if !in.view.hasStorageQuotas {
-		return nil
-	}
-	return in.view.TooOldForStorageQuotas()
-}

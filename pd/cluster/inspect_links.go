@@ -92,9 +92,5 @@ func (in Inspector) Level() (level.Level, []*pdpb.Finding) {
 	return in.view.Level(), blockers
 }
 
-// CountRouters returns how many routers are attached (connected) to this driver, and how many of them support feature
-// level l.
-func (in Inspector) CountRouters(l level.Level) (attached, supporting int) {
-	attached = len(in.view.routers)
-	return attached, attached - len(in.view.routersBelow(l))
-}
+// HasRouter reports whether any router is attached (connected) to this driver.
+func (in Inspector) HasRouter() bool { return len(in.view.routers) > 0 }

@@ -4,20 +4,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-func TestAFormationListsTheEarlierBasesFromItsLevelOn(t *testing.T) {
-	for at, want := range map[level.Level]uint64{level.Repair - 1: 0, level.Repair: 3} {
-		v := &View{}
-		v.SetLevel(at)
-		sh := &shard{record: &metapb.Shard{Generation: 2, Formation: &metapb.Formation{Generation: 2, BaseIndex: 3}}}
-		base := sealReport{ReplicaReport: &pdpb.ReplicaReport{Applied: 5, Sealed: &pdpb.SealReport{}}}
-		if f, why := v.formAt(sh, base, nil, nil, time.Now()); f.BaseOf(2).GetIndex() != want {
-			t.Errorf("at level %d: %v, %s", at, f, why)
-		}
+func TestAFormationListsTheEarlierBases(t *testing.T) {
+	sh := &shard{record: &metapb.Shard{Generation: 2, Formation: &metapb.Formation{Generation: 2, BaseIndex: 3}}}
+	base := sealReport{ReplicaReport: &pdpb.ReplicaReport{Applied: 5, Sealed: &pdpb.SealReport{}}}
+	if f, why := new(View).formAt(sh, base, nil, nil, time.Now()); f.BaseOf(2).GetIndex() != 3 {
+		t.Errorf("got %v, %s", f, why)
 	}
 }
 

@@ -57,7 +57,7 @@ func (l Leases) mayBeUsed() bool {
 }
 
 // differs reports whether a store and etcd disagree on whether read leases are off, starting, on or ending. It is
-// false for a store whose release is too old to report that.
+// false for a store that has not reported that.
 func (l Leases) differs(id ident.StoreID) bool {
 	reported := l.durability.reportOf(id).GetLeases()
 	return reported != metapb.LeaseStage_LEASE_STAGE_UNSPECIFIED && reported != l.stage()

@@ -37,9 +37,6 @@ type Process struct {
 	Start uint64
 	// Newest is the highest feature level that the process supports. It is zero if the process is not connected.
 	Newest level.Level
-	// KnowsStorageQuotas says that the process's release supports storage quotas. It is filled in only for placement
-	// drivers.
-	KnowsStorageQuotas bool
 	// removal is the command that removes the process if it is gone for good.
 	removal string
 }
@@ -160,12 +157,9 @@ func (v *View) routerProcesses(now time.Time) (all []Process) {
 }
 
 // startEmpty sets the feature level and start time of a generation that starts without data. The shard derives the
-// versions of its keys from that time. While the cluster is at level.First, both fields stay unset, because a driver
-// of an old release could not read them.
+// versions of its keys from that time.
 func (v *View) startEmpty(f *metapb.Formation, now time.Time) {
-	if v.Level() > level.First {
-		f.Level, f.AtMs = uint32(v.Level()), uint64(now.UnixMilli())
-	}
+	f.Level, f.AtMs = uint32(v.Level()), uint64(now.UnixMilli())
 }
 
 func (v *View) levelStatus(now time.Time) *pdpb.LevelStatus {

@@ -50,14 +50,14 @@ func (w *world) wantsDueAfter(d time.Duration, want level.Level) {
 
 func TestAnyOldProcessBlocksTheLevelRaiseAndIsListed(t *testing.T) {
 	for want, block := range map[string]func(*world){
-		"store 2 supports only level 1":    func(w *world) { w.restartAt(2, 3, 0) },
-		"store 3 is not connected":         func(w *world) { w.Hangup(w.sessions[3]) },
-		"store 1 is not connected":         func(w *world) { w.register(1, 3) },
-		"router r:1 supports only level 1": func(w *world) { w.AttachRouter(&pdpb.RouterReport{GrpcAddr: "r:1"}) },
-		"driver b is not connected":        func(w *world) { w.SetAbsentDrivers([]string{"b"}) },
-		"router r:1 is not connected":      func(w *world) { w.DetachRouter(w.attachSupporting(level.Newest)) },
-		"router r:2 is not connected":      func(w *world) { w.RestoreRouter(RouterID{"r:2", "a:1"}, level.First) },
-		"driver b supports only level 1":   func(w *world) { w.SetDrivers([]Process{{Name: "driver b", Newest: level.First}}) },
+		"store 2 supports only level":    func(w *world) { w.restartAt(2, 3, level.Oldest) },
+		"store 3 is not connected":       func(w *world) { w.Hangup(w.sessions[3]) },
+		"store 1 is not connected":       func(w *world) { w.register(1, 3) },
+		"router r:1 supports only level": func(w *world) { w.AttachRouter(&pdpb.RouterReport{GrpcAddr: "r:1", NewestLevel: uint32(level.Oldest)}) },
+		"driver b is not connected":      func(w *world) { w.SetAbsentDrivers([]string{"b"}) },
+		"router r:1 is not connected":    func(w *world) { w.DetachRouter(w.attachSupporting(level.Newest)) },
+		"router r:2 is not connected":    func(w *world) { w.RestoreRouter(RouterID{"r:2", "a:1"}, level.Oldest) },
+		"driver b supports only level":   func(w *world) { w.SetDrivers([]Process{{Name: "driver b", Newest: level.Oldest}}) },
 	} {
 		w := upgradedWorld(t)
 		if due := w.DueLevel(w.now); due != level.Newest {
@@ -65,7 +65,7 @@ func TestAnyOldProcessBlocksTheLevelRaiseAndIsListed(t *testing.T) {
 		}
 		block(w)
 		blockers := w.Summary(w.now).Level.Blockers
-		if due := w.DueLevel(w.now); due != level.First || len(blockers) != 1 || !strings.Contains(blockers[0].What, want) {
+		if due := w.DueLevel(w.now); due != level.Oldest || len(blockers) != 1 || !strings.Contains(blockers[0].What, want) {
 			t.Errorf("%s: level %d is due, blocked by %v", want, due, blockers)
 		}
 	}
@@ -80,11 +80,11 @@ func TestEveryStartRestartsTheWaitingTime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := upgradedWorld(t)
 			w.SetRaiseAfter(time.Hour)
-			w.wantsDueAfter(0, level.First)
-			w.wantsDueAfter(59*time.Minute, level.First)
+			w.wantsDueAfter(0, level.Oldest)
+			w.wantsDueAfter(59*time.Minute, level.Oldest)
 			start(w)
-			w.wantsDueAfter(0, level.First)
-			w.wantsDueAfter(59*time.Minute, level.First)
+			w.wantsDueAfter(0, level.Oldest)
+			w.wantsDueAfter(59*time.Minute, level.Oldest)
 			w.wantsDueAfter(time.Minute, level.Newest)
 		})
 	}
@@ -93,11 +93,11 @@ func TestEveryStartRestartsTheWaitingTime(t *testing.T) {
 func TestTheWaitingTimeBeginsWhenTheLastOldProcessHasGone(t *testing.T) {
 	for name, stay := range map[string]func(*world) (leave func()){
 		"a router stops": func(w *world) func() {
-			a := w.AttachRouter(&pdpb.RouterReport{GrpcAddr: "r:1"})
+			a := w.AttachRouter(&pdpb.RouterReport{GrpcAddr: "r:1", NewestLevel: uint32(level.Oldest)})
 			return func() { w.DetachRouter(a) }
 		},
 		"a silent router announces its stop": func(w *world) func() {
-			a := w.attachSupporting(level.First)
+			a := w.attachSupporting(level.Oldest)
 			return func() {
 				w.ApplyRouterState(a, &pdpb.RouterState{Instance: "a:1", Stopping: true}, w.now)
 				w.DetachRouter(a)
@@ -108,7 +108,7 @@ func TestTheWaitingTimeBeginsWhenTheLastOldProcessHasGone(t *testing.T) {
 			return func() { w.ForgetRouter("r:1", w.now) }
 		},
 		"a driver stops": func(w *world) func() {
-			w.SetDrivers([]Process{{Name: "driver b", Newest: level.First}})
+			w.SetDrivers([]Process{{Name: "driver b", Newest: level.Oldest}})
 			return func() { w.SetDrivers(nil) }
 		},
 	} {
@@ -116,12 +116,12 @@ func TestTheWaitingTimeBeginsWhenTheLastOldProcessHasGone(t *testing.T) {
 			w := upgradedWorld(t)
 			w.SetRaiseAfter(time.Hour)
 			leave := stay(w)
-			w.wantsDueAfter(0, level.First)
-			w.wantsDueAfter(1000*time.Hour, level.First)
+			w.wantsDueAfter(0, level.Oldest)
+			w.wantsDueAfter(1000*time.Hour, level.Oldest)
 			w.wants(len(w.Summary(w.now).Level.Blockers), 1)
 			leave()
-			w.wantsDueAfter(0, level.First)
-			w.wantsDueAfter(59*time.Minute, level.First)
+			w.wantsDueAfter(0, level.Oldest)
+			w.wantsDueAfter(59*time.Minute, level.Oldest)
 			w.wantsDueAfter(time.Minute, level.Newest)
 		})
 	}
@@ -130,7 +130,7 @@ func TestTheWaitingTimeBeginsWhenTheLastOldProcessHasGone(t *testing.T) {
 func TestALostRouterOfTheNewestLevelBlocksTheRaiseForADay(t *testing.T) {
 	w := upgradedWorld(t)
 	w.DetachRouter(w.attachSupporting(level.Newest))
-	w.wantsDueAfter(24*time.Hour, level.First)
+	w.wantsDueAfter(24*time.Hour, level.Oldest)
 	w.wantsPart(w.Summary(w.now).Level.Blockers[0].Todo, "`miructl cluster forget-router r:1`")
 	w.wantsDueAfter(time.Second, level.Newest)
 }
@@ -159,15 +159,12 @@ func TestANewClusterStartsAtTheLevelOfItsOldestStore(t *testing.T) {
 	if l := w.BootstrapLevel(w.StoreIDs()); l != level.Newest {
 		t.Errorf("new stores start at level %d", l)
 	}
-	w.restartAt(2, 3, 0)
-	if l := w.BootstrapLevel(w.StoreIDs()); l != level.First {
+	w.restartAt(2, 3, level.Oldest)
+	if l := w.BootstrapLevel(w.StoreIDs()); l != level.Oldest {
 		t.Errorf("with an old store they start at level %d", l)
 	}
 	for store := 1; store <= 3; store++ {
 		w.report(store, false, reserved(1, store))
-	}
-	if f := w.Formation(1, w.now); f.Level != 0 {
-		t.Errorf("a driver of level 1 cannot read %v", f)
 	}
 	w.SetLevel(level.Newest)
 	if f := w.Formation(1, w.now); level.Of(f.Level) != level.Newest || f.AtMs != uint64(w.now.UnixMilli()) {
@@ -179,13 +176,13 @@ func TestRoutersLearnALevelOnceEveryShardHasIt(t *testing.T) {
 	w := formed(t)
 	w.SetLevel(level.Newest)
 	for _, r := range []*pdpb.ReplicaReport{running(1, 1, 1, 5), running(2, 1, 1, 5)} {
-		w.wants(w.ShardsLevel(), level.First)
+		w.wants(w.ShardsLevel(), level.Oldest)
 		r.Level = uint32(level.Newest)
 		w.report(1, false, r)
 	}
 	w.wants(w.ShardsLevel(), level.Newest)
 	w.report(1, true)
-	w.wants(w.ShardsLevel(), level.First)
+	w.wants(w.ShardsLevel(), level.Oldest)
 }
 
 // The test changes a report in place, which only a visit of the shards would show.

@@ -66,7 +66,7 @@ func (v *View) brokenLinks(now time.Time) BrokenLinks {
 
 // brokenLinksAmong collects the broken links between some stores. Both the sender and the receiver can report a link as broken.
 // The sender's report is preferred, because it says what went wrong. The receiver's report is needed if an open
-// stream delivers nothing, or if the sender's release is too old to report links.
+// stream delivers nothing.
 func (v *View) brokenLinksAmong(stores []ident.StoreID, now time.Time) (all BrokenLinks) {
 	for _, id := range stores {
 		s := v.stores[id]

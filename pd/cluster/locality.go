@@ -46,7 +46,7 @@ func (v *View) originsOf(now time.Time) Origins {
 		}
 	}
 	if len(silent) > 0 {
-		o.Unknown = fmt.Sprintf("router %s does not report its traffic, probably because its release is older", silent[0])
+		o.Unknown = fmt.Sprintf("router %s has not reported its traffic", silent[0])
 	}
 	return o
 }

@@ -14,7 +14,7 @@ func TestOnlyPresentRoutersAreOriginsOfTraffic(t *testing.T) {
 	w.wants(len(w.Survey(w.now).Origins.Routers), 0)
 }
 
-func TestAnOlderRouterMakesTheOriginsUnknown(t *testing.T) {
+func TestARouterThatHasNotReportedMakesTheOriginsUnknown(t *testing.T) {
 	for _, state := range []*pdpb.RouterState{nil, {Instance: "a:1"}} {
 		w := formed(t)
 		a := w.attach(state)

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
@@ -21,10 +20,7 @@ func (v *View) recentLosses(record *metapb.Shard, now time.Time) []*metapb.Loss 
 // carriedLosses lists the shard's recent recoveries that may have lost writes. The caller copies this list into the
 // record of the next generation. A list that is too long is shortened, but keeps its oldest entry. That entry tells
 // an administrator how far back to check the data.
-func (v *View) carriedLosses(record *metapb.Shard, at level.Level, now time.Time) []*metapb.Loss {
-	if at < level.Repair {
-		return nil // a driver of an older release would reject a record that has EarlierLosses (L12)
-	}
+func (v *View) carriedLosses(record *metapb.Shard, now time.Time) []*metapb.Loss {
 	losses := v.recentLosses(record, now)
 	if excess := len(losses) - maxEarlierLosses; excess > 0 {
 		return slices.Delete(losses, 1, 1+excess)

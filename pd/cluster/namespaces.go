@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -34,7 +33,7 @@ func (v *View) SetNamespaces(policy *pdpb.AccessPolicy) {
 // the key prefixes of databases and namespaces are reserved.
 func (v *View) DueKeyspaceState() pdpb.KeyspaceState {
 	switch free, _ := v.checkedKeyspaces(); {
-	case v.Level() < level.Namespaces, v.namespaces.state == pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED:
+	case !v.bootstrapped, v.namespaces.state == pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED:
 		return v.namespaces.state
 	case free:
 		return pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED
@@ -67,8 +66,8 @@ func (v *View) KeyspaceObstacle(sees func(key []byte) bool) string {
 	switch {
 	case v.namespaces.state == pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED:
 		return ""
-	case v.Level() < level.Namespaces:
-		return fmt.Sprintf("databases and namespaces need feature level %d, and the cluster is at level %d: see miructl cluster level", level.Namespaces, v.Level())
+	case !v.bootstrapped:
+		return "the cluster has no shards yet: see miructl cluster health"
 	case key == nil:
 		return "no router has checked yet that the prefixes of databases and namespaces are unused: start a router, or try again in a few seconds"
 	}

@@ -82,7 +82,7 @@ func (v *View) resolve(sh *shard, now time.Time) *metapb.Shard {
 	}
 	if c := v.choose(sh, now); c.formation != nil {
 		next := sh.reformed(c.formation)
-		next.EarlierLosses = v.carriedLosses(sh.record, v.Level(), now)
+		next.EarlierLosses = v.carriedLosses(sh.record, now)
 		return voidReady(next, now)
 	}
 	if v.shouldAbandon(sh, now) {

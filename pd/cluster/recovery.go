@@ -34,9 +34,7 @@ func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.St
 		if len(missing) > 0 {
 			f.Loss += fmt.Sprintf(": what only %s had applied, unless a surviving log held it", phrase.Stores(missing))
 		}
-		if v.hasTransactions() {
-			f.Loss += halfTransactions
-		}
+		f.Loss += halfTransactions
 	}
 	return choice{f, why}
 }
@@ -110,7 +108,7 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 	if len(absent) > 0 {
 		r.Loss = append(r.Loss, fmt.Sprintf("every acknowledged write that only %s had applied and these logs lack, and what was read of it", phrase.Stores(absent)))
 	}
-	if len(r.Loss) > 0 && v.hasTransactions() {
+	if len(r.Loss) > 0 {
 		r.Loss = append(r.Loss, "half of a transaction over several shards: this shard's writes, or those that other shards have yet to apply")
 	}
 	if len(dead) > 0 {

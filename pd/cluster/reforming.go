@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -197,16 +196,12 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 	if f.BaseIndex == 0 {
 		v.startEmpty(f, now)
 	}
-	if v.Level() >= level.Repair {
-		// Record the log position at which each earlier generation started. A store may return later with data of an
-		// old generation. These positions tell it whether a recovery has dropped some of its writes (R63).
-		f.Earlier = sh.record.Formation.Bases()
-	}
-	if v.Level() >= level.Watch {
-		// Carry over the number of the last generation whose recovery may have lost writes. Clients that watch keys
-		// must learn of that loss even after further recoveries (F5).
-		f.LossyGeneration = sh.record.Formation.NewestLoss()
-	}
+	// Record the log position at which each earlier generation started. A store may return later with data of an
+	// old generation. These positions tell it whether a recovery has dropped some of its writes (R63).
+	f.Earlier = sh.record.Formation.Bases()
+	// Carry over the number of the last generation whose recovery may have lost writes. Clients that watch keys
+	// must learn of that loss even after further recoveries (F5).
+	f.LossyGeneration = sh.record.Formation.NewestLoss()
 	names := map[uint64]uint64{}
 	for _, t := range sealed {
 		names[uint64(t.store)] = t.Peer

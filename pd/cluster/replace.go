@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -122,8 +121,8 @@ func (r Replacements) Approve(id ident.StoreID, dryRun bool) error {
 
 // MarkReplaced marks a store's record as replaced and removed. Replacements.Obstacle must have returned nil for the
 // store.
-func MarkReplaced(record *metapb.Store, at level.Level, now time.Time) {
-	if !record.Replaced && at >= level.Repair {
+func MarkReplaced(record *metapb.Store, now time.Time) {
+	if !record.Replaced {
 		record.ReplacedAtMs = now.UnixMilli()
 	}
 	record.State = metapb.StoreState_STORE_STATE_REMOVED
@@ -160,8 +159,6 @@ func (r Replacements) checkShard(sh *shard, s *store, now time.Time) error {
 		return errors.New("has no leader on another store")
 	case leader.ConfPending || joint(leader.Peers):
 		return errors.New("is changing its members")
-	case leader.LastIndex == 0:
-		return errors.New("has a leader of an earlier release")
 	}
 	voters := votersOf(leader.Peers)
 	// Do not replace store s while the shard is still rebuilding the voter of another replaced store. Make an

@@ -8,7 +8,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/coverage"
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -59,8 +58,6 @@ func (r Replacements) whyOtherHistory(req *pdpb.CheckRebuiltRequest) string {
 		return fmt.Sprintf("it belongs to store %d, of whose replacement the placement driver has no record", req.Store)
 	case summary == nil:
 		return "it has no readable summary, so its history is unknown"
-	case r.view.Level() < level.Repair:
-		return fmt.Sprintf("it cannot be compared with the other stores below feature level %d", level.Repair)
 	case summary.HasKeptCopies:
 		return "it contains copies of shards that were kept before"
 	case !lineage.SameBranch(s.record, summary.Boots):

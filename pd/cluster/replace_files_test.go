@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -24,7 +23,6 @@ func bootMark(boot, nonce, sequence uint64) *metapb.BootMark {
 func newFilesWorld(t *testing.T) filesWorld {
 	w := newWorld(t)
 	w.form()
-	w.levels.stored = level.Repair
 	w.register(4, 1)
 	w.removeStore(4, true)
 	for _, record := range []*metapb.Store{w.stores[1].record, w.stores[4].record} {
@@ -80,7 +78,6 @@ func TestTheFilesOfAReplacedStoreAreDeletedOnlyIfTheyAreCovered(t *testing.T) {
 		"a peer has gone back": {func(s filesWorld) { s.req.Summary.Witnessed[1].Sequence++ }, "keep: it has seen a state of store 1"},
 		"no summary":           {func(s filesWorld) { s.req.Summary = nil }, "keep: it has no readable summary"},
 		"not replaced":         {func(s filesWorld) { s.removeStore(4, false) }, "keep: it belongs to store 4"},
-		"a lower level":        {func(s filesWorld) { s.levels.stored-- }, "keep: it cannot be compared"},
 		"kept copies inside":   {func(s filesWorld) { s.req.Summary.HasKeptCopies = true }, "keep: it contains copies"},
 		"an unknown shard":     {func(s filesWorld) { s.req.Summary.Generations[9] = 1 }, "keep: it has a replica of shard 9"},
 		"a later generation":   {func(s filesWorld) { s.req.Summary.Generations[1] = 2 }, "keep: it has writes"},

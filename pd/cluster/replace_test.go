@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -61,9 +60,9 @@ func TestAStoreIsReplacedOnlyIfItsShardsAreSafeWithoutIt(t *testing.T) {
 		change func(w *world, leader, follower report)
 		want   string
 	}{
-		"all is synced":            {func(*world, report, report) {}, "<nil>"},
-		"no leader":                {func(_ *world, l, _ report) { l.Leader = 0 }, "shard 1 has no leader"},
-		"an earlier release":       {func(_ *world, l, _ report) { l.LastIndex = 0 }, "earlier release"},
+		"all is synced": {func(*world, report, report) {}, "<nil>"},
+		"no leader":     {func(_ *world, l, _ report) { l.Leader = 0 }, "shard 1 has no leader"},
+
 		"a change of the members":  {func(_ *world, l, _ report) { l.ConfPending = true }, "changing"},
 		"an entry only in the log": {func(_ *world, l, _ report) { l.LastIndex++ }, "yet to confirm"},
 		"an unsynced follower":     {func(_ *world, _, f report) { f.Durable-- }, "yet to confirm"},
@@ -135,7 +134,7 @@ func TestASecondReplacementSoonAfterTheFirstNeedsAnApproval(t *testing.T) {
 	w := newReplacingWorld(t)
 	r := w.Replacements()
 	w.register(4, 1)
-	MarkReplaced(w.stores[4].record, level.Repair, w.now.Add(time.Minute-replacementPause))
+	MarkReplaced(w.stores[4].record, w.now.Add(time.Minute-replacementPause))
 	confirm := func() {
 		w.pass(unresponsiveAfter)
 		w.report(1, false)

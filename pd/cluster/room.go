@@ -2,12 +2,10 @@ package cluster
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -108,8 +106,6 @@ func (m roomMaker) heldWithout(s *store) (uint64, error) {
 func (m roomMaker) readyWithout(s *store) (others []ident.StoreID, err error) {
 	v, sh := m.view, m.shard
 	switch {
-	case v.Level() < level.Verify:
-		return nil, fmt.Errorf("a verification needs feature level %d", level.Verify)
 	case sh.whyBlocked() != "":
 		return nil, errors.New("the shard is being split or recovered")
 	case !v.led(sh, m.now) || sh.leaderView.leader.Store() == s.id():

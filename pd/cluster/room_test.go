@@ -3,7 +3,6 @@ package cluster
 import (
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -21,7 +20,6 @@ func TestACopyMakesRoomOnlyIfAVerifiedMajorityHasSyncedIt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := formed(t)
-			w.SetLevel(level.Verify)
 			pass := &pdpb.VerifyPass{}
 			for store := 1; store <= 2; store++ {
 				r, verdict := running(1, store, 1, 1), &pdpb.ReplicaVerdict{Store: uint64(store), Verdict: verdictGood}

@@ -15,8 +15,7 @@ import (
 // The roster is the list of routers that may be serving. It is stored in etcd for the next leading driver.
 //
 // A router joins the roster with its first state report, and leaves when it announces its shutdown. A broken stream
-// does not remove a router, because the router can keep serving with its last routes and users. Routers of old
-// releases cannot announce a shutdown, so they are never listed.
+// does not remove a router, because the router can keep serving with its last routes and users.
 //
 // A router in a recreated container looks like a new router: it has the same address, but another host name. The old
 // entry for that address then counts as replaced, unless its router reports again. If several entries share the
@@ -31,7 +30,7 @@ func (id RouterID) String() string { return fmt.Sprintf("router %s (on %s)", id.
 // rosterEntry holds the latest report of a router. Only "newest" is set for a router that is known only from etcd,
 // and has not reported to this driver yet.
 type rosterEntry struct {
-	newest     level.Level // the highest level that the router supports; zero if an older driver has stored the entry
+	newest     level.Level // the highest level that the router supports; zero if the stored entry lacks it
 	attachment Attachment
 	state      *pdpb.RouterState
 	lastReport time.Time
@@ -133,13 +132,12 @@ func (v *View) Unconfirmed(revision uint64, now time.Time) (all []*pdpb.Unconfir
 		}
 	}
 	for _, addr := range v.routersWithoutState() {
-		all = append(all, &pdpb.UnconfirmedRouter{Addr: addr, Why: "it is connected, but its release may be too old to confirm changes"})
+		all = append(all, &pdpb.UnconfirmedRouter{Addr: addr, Why: "it is connected, but has not reported its state"})
 	}
 	return all, expected
 }
 
 // routersWithoutState lists the addresses of the routers that are connected, but have not reported their state.
-// Routers of old releases never report it.
 func (v *View) routersWithoutState() []string {
 	others := maps.Clone(v.routers)
 	for _, r := range v.roster {

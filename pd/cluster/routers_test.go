@@ -26,5 +26,5 @@ func TestOnlyAReportingRouterIsExpectedToConfirm(t *testing.T) {
 	w.passHealthy(6)
 	wants(8, "not reported for 6 s", false)
 	w.attach(nil)
-	wants(7, "too old", false)
+	wants(7, "not reported its state", false)
 }

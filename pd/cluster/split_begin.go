@@ -9,8 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
@@ -58,9 +59,6 @@ func (v *View) MaySplit(id ident.ShardID, now time.Time) error {
 // etcd that was restored from an old copy could hand out IDs that are in use. To rule that out, every store must have
 // reported, and must have only shards that etcd knows.
 func (v *View) checkSplitCluster(now time.Time) error {
-	if v.Level() < level.Split {
-		return fmt.Errorf("splits need feature level %d, and the cluster is at level %d: %s", level.Split, v.Level(), level.Remedy)
-	}
 	if why := v.unsettled(now); why != "" {
 		return errors.New(why)
 	}
@@ -99,8 +97,8 @@ func (v *View) checkSplitShard(sh *shard, now time.Time) error {
 		return fmt.Errorf("the split of its parent, shard %v, is not done; `miructl op ls` shows what it waits for", parent.id())
 	case !v.led(sh, now):
 		return errors.New("it has no leader")
-	case v.shardLevel(sh) < level.Split:
-		return fmt.Errorf("it has not reached feature level %d yet; try again in a few seconds", level.Split)
+	case v.shardLevel(sh) < level.Oldest:
+		return fmt.Errorf("it has not reached feature level %d yet; try again in a few seconds", level.Oldest)
 	case !sh.votersAreStores() || v.leaderReport(sh).GetConfPending():
 		return errors.New("it has a learner, or its members are changing; try again when `miructl op ls` shows nothing for it")
 	}

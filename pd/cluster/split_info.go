@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -17,8 +16,6 @@ type SplitInfo struct {
 	Range partition.Range
 	// Running is set from the start of a split until the children take over or the split is abandoned.
 	Running bool
-	// LacksTransactions is set if the shard's feature level is too low for transactions over several shards.
-	LacksTransactions bool
 	// Failures counts the attempts to split the shard that were given up. The next three fields describe the latest
 	// of these attempts.
 	Failures int
@@ -36,7 +33,6 @@ type SplitInfo struct {
 func (v *View) splitInfo(sh *shard, now time.Time) SplitInfo {
 	split := sh.record.GetSplit()
 	info := SplitInfo{Range: RangeOf(sh.record.GetRange()), Running: split.Pending()}
-	info.LacksTransactions = v.shardLevel(sh) < level.Transactions
 	if split.GetState() == metapb.SplitState_SPLIT_STATE_VOID {
 		info.Failures = int(split.Attempt)
 		info.FailedAt = now.Add(-v.dates.Age(split.EndedMs, now))

@@ -33,7 +33,7 @@ func TestAChildIsComparedWithTheRestOfItsParentsRange(t *testing.T) {
 	w.report(1, false, r)
 	w.splitAtOnce(1, 3, 950, 50)
 	w.splitAtOnce(4, 5, 30, 40)
-	want := SplitInfo{LacksTransactions: true, Range: partition.Range{Last: 1<<30 - 1}, ParentBytes: 1000, SiblingBytes: 70, SiblingHashes: 1 << 30}
+	want := SplitInfo{Range: partition.Range{Last: 1<<30 - 1}, ParentBytes: 1000, SiblingBytes: 70, SiblingHashes: 1 << 30}
 	if got := w.Survey(w.now).Shard(3).Split; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -16,7 +16,6 @@ import (
 
 func splittable(t *testing.T) *world {
 	w := newWorld(t)
-	w.SetLevel(level.Split)
 	w.SetSplitLimits(SplitLimits{DiskStop: 0.85})
 	w.form()
 	for s := 1; s <= 3; s++ {
@@ -162,15 +161,15 @@ func TestASplitGoesThroughItsStates(t *testing.T) {
 func TestASplitThatCannotWorkIsRefused(t *testing.T) {
 	stats := func(s *pdpb.StoreStats) func(*world) { return func(w *world) { w.stores[2].stats = s } }
 	for reason, change := range map[string]func(*world){
-		"feature level 4":          func(w *world) { w.levels.stored = level.Txn },
-		"each child needs":         func(w *world) { w.shards[1].record.Range.Last = 2*MinShardHashes - 2 },
-		"disk of store 2 to 90 %":  stats(&pdpb.StoreStats{CapacityBytes: 10_000, AvailableBytes: 2000}),
-		"2 of at most 4 replicas":  stats(&pdpb.StoreStats{MaxReplicas: 4}),
-		"store 4 has not reported": func(w *world) { w.register(4, 1); w.began = w.now.Add(-time.Minute) },
-		"etcd does not record":     func(w *world) { w.report(3, false, building(9, 3)) },
-		"is being drained":         func(w *world) { w.stores[2].record.State = metapb.StoreState_STORE_STATE_DRAINING },
-		"is being split":           func(w *world) { w.beginSplit() },
-		"one shard at a time":      func(w *world) { w.record(w.BeginSplit(2, 3, SplitOrigin{}, w.now)) },
+		"not reached feature level": func(w *world) { w.shards[1].record.Formation.Level = uint32(level.Oldest - 1) },
+		"each child needs":          func(w *world) { w.shards[1].record.Range.Last = 2*MinShardHashes - 2 },
+		"disk of store 2 to 90 %":   stats(&pdpb.StoreStats{CapacityBytes: 10_000, AvailableBytes: 2000}),
+		"2 of at most 4 replicas":   stats(&pdpb.StoreStats{MaxReplicas: 4}),
+		"store 4 has not reported":  func(w *world) { w.register(4, 1); w.began = w.now.Add(-time.Minute) },
+		"etcd does not record":      func(w *world) { w.report(3, false, building(9, 3)) },
+		"is being drained":          func(w *world) { w.stores[2].record.State = metapb.StoreState_STORE_STATE_DRAINING },
+		"is being split":            func(w *world) { w.beginSplit() },
+		"one shard at a time":       func(w *world) { w.record(w.BeginSplit(2, 3, SplitOrigin{}, w.now)) },
 		"a learner": func(w *world) {
 			r := parentAt(1, 0)
 			r.Peers[2].Role = metapb.PeerRole_PEER_ROLE_LEARNER

@@ -25,9 +25,6 @@ type Survey struct {
 	Shards []ShardInfo
 	// BrokenLinks says which stores cannot reach which other stores. It is usually empty.
 	BrokenLinks BrokenLinks
-	// SplitHazard says why a split could break client programs that write several keys atomically. It is empty if
-	// there is no such risk (S28).
-	SplitHazard string
 	Origins     Origins
 	// WeightScale is zero until the driver has stored one.
 	WeightScale WeightScale

@@ -21,7 +21,6 @@ func (v *View) Survey(now time.Time) *Survey {
 	v.updateMedianWrite()
 	survey := Survey{At: now, Revision: v.revision, Obstacle: v.unsettled(now), BrokenLinks: v.brokenLinks(now)}
 	survey.Settled = survey.Obstacle == ""
-	survey.SplitHazard = v.splitHazard()
 	survey.Origins = v.originsOf(now)
 	survey.WeightScale = v.weightScale
 	for _, s := range v.sortedStores() {

@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -26,8 +23,6 @@ func (v *View) SetTxnSync(on bool) { v.txnSyncOff = !on }
 // TxnSyncOff reports whether the setting txn.sync is off.
 func (v *View) TxnSyncOff() bool { return v.txnSyncOff }
 
-func (v *View) hasTransactions() bool { return v.Level() >= level.Transactions }
-
 // unsyncedSteps returns a warning if a shard's recovery may have left transactions half applied, and otherwise "".
 // Stores normally prevent that by syncing each step of a transaction to disk. There are two exceptions:
 //   - The setting txn.sync is off.
@@ -35,8 +30,6 @@ func (v *View) hasTransactions() bool { return v.Level() >= level.Transactions }
 //     that log.
 func (v *View) unsyncedSteps() string {
 	switch {
-	case !v.hasTransactions():
-		return ""
 	case v.Durability().Plan().Certain.LogOnDisk():
 		return halfTransactions + ", because the logs on disk were lost too"
 	case v.txnSyncOff:
@@ -92,18 +85,6 @@ func (v *View) homeOfOldest(r *pdpb.TxnReport) *shard {
 		return nil
 	}
 	return v.shardOfHash(r.OldestHome)
-}
-
-// routersBelow lists the addresses of the connected routers that do not support the given feature level.
-func (v *View) routersBelow(l level.Level) []string {
-	var addrs []string
-	for _, r := range v.routers {
-		if level.Of(r.GetNewestLevel()) < l {
-			addrs = append(addrs, phrase.Printable(r.GetGrpcAddr()))
-		}
-	}
-	slices.Sort(addrs)
-	return addrs
 }
 
 // contention measures how much the requests to one shard compete for locks. It holds the conflicts and lock waits per

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -88,7 +87,7 @@ func NewVerifier(v *View, records map[ident.ShardID]*pdpb.VerifyRecord) *Verifie
 // Step advances the verification of all shards. Step evaluates the finished rounds and starts new ones. It reports
 // whether there are new instructions to send to stores.
 func (x *Verifier) Step(now time.Time) (instructs bool) {
-	if !x.view.bootstrapped || x.view.takingOver(now) || x.view.Level() < level.Verify {
+	if !x.view.bootstrapped || x.view.takingOver(now) {
 		return false
 	}
 	x.forgetEnded()

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -69,8 +68,6 @@ func (x *Verifier) requestedShards(ids ...uint64) ([]*shard, error) {
 	switch {
 	case !v.bootstrapped:
 		return nil, errors.New("the cluster has no shards yet: see miructl cluster health")
-	case v.Level() < level.Verify:
-		return nil, fmt.Errorf("this needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Verify, v.Level())
 	case len(ids) == 0:
 		return v.sortedShards(), nil
 	}

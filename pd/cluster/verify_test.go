@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/fsmtest"
 )
@@ -28,7 +27,6 @@ type verifyRig struct {
 func newVerifyRig(t *testing.T) *verifyRig {
 	x := &verifyRig{world: newWorld(t), etcd: map[ident.ShardID]*pdpb.VerifyRecord{}, tamper: func(int, *pdpb.VerifyReport) {}}
 	x.form()
-	x.SetLevel(level.Verify)
 	for store := 1; store <= 3; store++ {
 		x.data[store] = map[string]string{}
 		for i := range 100 {

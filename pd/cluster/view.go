@@ -95,11 +95,10 @@ type View struct {
 	routers map[Attachment]*pdpb.RouterReport
 	// attachments counts the connections that routers have made to this driver. Each new connection takes the count
 	// as its ID.
-	attachments      Attachment
-	roster           map[RouterID]rosterEntry
-	refusedRouters   map[RouterCaller]RefusedRouter
-	hasStorageQuotas bool
-	namespaces       namespaces
+	attachments    Attachment
+	roster         map[RouterID]rosterEntry
+	refusedRouters map[RouterCaller]RefusedRouter
+	namespaces     namespaces
 	// contacts tracks the stores and routers that have called a placement driver of the wrong cluster. The value is
 	// the time of the latest such call.
 	contacts map[Contact]time.Time

@@ -61,7 +61,6 @@ func (c *check) findAll() []Issue {
 		findRefusedRouters(c.in),
 		findLostRouters(c.in),
 		c.findConflicts(),
-		c.findIgnoredQuotas(),
 		c.findRestoring(),
 		findRouterLinks(c.in),
 		findStoreLinks(c.in),

@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/miruvor/miruvor/internal/level"
 )
 
 func TestHealthAsksForAnAdministratorOnlyIfARebuildCannotFinish(t *testing.T) {
@@ -46,7 +44,6 @@ func TestHealthAsksForAnAdministratorOnlyIfARebuildCannotFinish(t *testing.T) {
 
 func TestALackOfRoomRequiresActionOnlyIfTheOldCopyMustStay(t *testing.T) {
 	w := formed(t)
-	w.SetLevel(level.Verify)
 	short := running(1, 3, 1, 1)
 	short.Rebuilding, short.RoomNeeded = true, 1<<20
 	w.report(3, false, short)

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
@@ -12,7 +11,6 @@ import (
 func TestALossIsReportedForADayWhateverFollows(t *testing.T) {
 	w := recovering(t)
 	w.seal(3)
-	w.SetLevel(level.Repair)
 	record := w.record(1)
 	record.Formation.Loss, record.Formation.AtMs = "the power failed", uint64(w.now.UnixMilli())
 	w.ApplyShard(record, w.now)

@@ -78,15 +78,3 @@ func (c *check) findRestoring() (all []Issue) {
 	}
 	return all
 }
-
-// findIgnoredQuotas reports routers and drivers whose release is too old to enforce the cluster's storage quotas.
-// This happens if an old release is started after such a quota was set.
-func (c *check) findIgnoredQuotas() (all []Issue) {
-	for _, name := range c.in.IgnoringQuotas() {
-		issue := issuef("%s is too old for the cluster's quotas of storage: such a router ignores them, and such a placement driver cannot lead", name).
-			do("upgrade it, or remove those quotas with `miructl quota set --storage 0`")
-		issue.Kind = pdpb.FindingQuotaIgnored
-		all = append(all, issue)
-	}
-	return all
-}

@@ -43,8 +43,8 @@ func TestARefusalThatWaitsForALevelNamesTheRaiseAndOnlyWhatBlocksIt(t *testing.T
 	}
 	router := w.attachAt(level.Newest)
 	w.wantsPart(report(router), "run `miructl cluster level raise`, which nothing blocks")
-	w.attachAt(level.First)
-	w.wantsPart(report(router), "supports only level 1: upgrade it; then run `miructl cluster level raise`")
+	w.attachAt(level.Oldest)
+	w.wantsPart(report(router), fmt.Sprintf("supports only level %d: upgrade it; then run `miructl cluster level raise`", level.Oldest))
 	w.SetLevel(level.Newest)
 	w.wantsPart(report(router), "the cluster has reached level")
 }

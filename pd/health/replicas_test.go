@@ -39,7 +39,7 @@ func TestIssuesExplainWhyAShardIsDown(t *testing.T) {
 	w.wants(w.status().ShardsFullyReplicated, 1)
 }
 
-// A store of an earlier release does not say that its disk hangs.
+// The store has not noticed that its disk hangs.
 func TestALeaderThatAppliesNothingIsNamed(t *testing.T) {
 	w := formed(t)
 	stuck := running(1, 1, 1, 1)

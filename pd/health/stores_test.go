@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -111,7 +110,7 @@ func TestASuccessorRequiresNoActionUnlessBothStoresRun(t *testing.T) {
 func TestAReplacementThatNeedsAnApprovalNamesTheCommand(t *testing.T) {
 	w := formed(t)
 	earlier := &metapb.Store{Id: 4}
-	cluster.MarkReplaced(earlier, level.Repair, w.now)
+	cluster.MarkReplaced(earlier, w.now)
 	w.ApplyStore(earlier, 100)
 	w.wantsIssues() // no shard counts on it
 	w.Hangup(w.sessions[3])

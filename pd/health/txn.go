@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/phrase"
@@ -63,11 +62,8 @@ func whyStuck(in cluster.Inspector, home cluster.ShardFacts) Issue {
 			return issuef("shard %v decides it, and its leader, store %v, cannot write: %s", home.ID, home.Leader, p.What).do("%s", p.Todo)
 		}
 	}
-	switch attached, supporting := in.CountRouters(level.Transactions); {
-	case attached == 0:
+	if !in.HasRouter() {
 		return issuef("only routers end transactions, and none is attached").do("start a router")
-	case supporting == 0:
-		return issuef("only routers end transactions, and all are of a release without them").do("upgrade a router")
 	}
 	return issuef("shard %v decides it and has a leader, store %v, but no router has ended it", home.ID, home.Leader).
 		do("check that the routers reach the leaders of both shards, and look at the routers' logs")

@@ -38,8 +38,7 @@ func TestAStuckTransactionIsAnIssueWithItsCause(t *testing.T) {
 			w.wants(w.ApplyReport(w.sessions[2], &pdpb.StoreReport{Stats: stats}, w.now), nil)
 		},
 		"none is attached: start a router": func(*world) {},
-		"upgrade a router":                 func(w *world) { w.attachAt(level.Watch) },
-		"but no router has ended it":       func(w *world) { w.attachAt(level.Watch); w.attachAt(level.Transactions) },
+		"but no router has ended it":       func(w *world) { w.attachAt(level.Oldest) },
 	} {
 		w := formed(t)
 		arrange(w)

@@ -30,6 +30,7 @@ func newWorld(t *testing.T) *world {
 	start := time.Unix(1_000_000, 0)
 	settings := &pdpb.ClusterSettings{Shards: 2, ReplicationFactor: 3, InitialStores: 3}
 	w := &world{T: t, View: cluster.New(0xc1, settings, 9, start), now: start, sessions: map[int]cluster.Session{}}
+	w.SetLevel(level.Oldest)
 	for i := 1; i <= 3; i++ {
 		w.register(i, 1)
 		w.connect(i, 1)
@@ -61,7 +62,7 @@ func (w *world) register(store int, boot uint64) {
 
 func identity(store int, boot uint64) *pdpb.RegisterRequest {
 	return &pdpb.RegisterRequest{
-		Cluster: 0xc1, Store: uint64(store), DirectoryId: fmt.Sprintf("dir-%d", store), Boot: boot, Nonce: boot * 10,
+		Cluster: 0xc1, Store: uint64(store), DirectoryId: fmt.Sprintf("dir-%d", store), Boot: boot, Nonce: boot * 10, NewestLevel: uint32(level.Oldest),
 	}
 }
 

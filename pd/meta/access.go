@@ -10,10 +10,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// AccessLevel is the lowest feature level at which etcd may hold an access policy. Older drivers, which would not
-// enforce the policy, do not support this level and so cannot become the leader (L8).
-const AccessLevel = level.Txn
-
 // ReadAccess returns the access policy, which is empty until it is first written.
 func (t *Term) ReadAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 	resp, err := t.etcd.Get(ctx, accessKey)

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// backupsKey holds the latest status of each continuous backup. It may be written at any feature level, because
-// drivers of older releases never read it.
+// backupsKey holds the latest status of each continuous backup.
 const backupsKey = root + "backups"
 
 // Backup is the latest status that a continuous backup has reported to the driver. pdpb.BackupStatus explains the

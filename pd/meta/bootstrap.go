@@ -24,8 +24,8 @@ type BootstrapPlan struct {
 	Shards     int             `json:"shards"`
 	Replicas   int             `json:"replicas"`
 	Stores     []ident.StoreID `json:"stores"`
-	// Layout lists the stores of each shard until the plan is done. Without it, and in drivers that do not know it,
-	// shard i begins on the stores i, i+1, and so on.
+	// Layout lists the stores of each shard until the plan is done. Without it, shard i begins on the stores i, i+1,
+	// and so on.
 	Layout [][]ident.StoreID `json:"layout,omitempty"`
 	Done   bool              `json:"done"`
 

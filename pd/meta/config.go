@@ -46,47 +46,17 @@ func (t *Term) ReadSchedulerConfig(ctx context.Context) (SchedulerConfig, error)
 // WriteSchedulerConfig replaces the scheduler config in etcd. It returns ErrConflict if the config has changed since
 // the caller read it.
 func (t *Term) WriteSchedulerConfig(ctx context.Context, read SchedulerConfig, next *pdpb.SchedulerRecord) (SchedulerConfig, error) {
-	writes, err := configWrites(next)
+	record, err := encode(next)
 	if err != nil {
 		return read, err
 	}
+	// The second key would override the record. It is emptied, because a key that the stores copy is never deleted.
+	writes := []clientv3.Op{clientv3.OpPut(schedulerConfigKey, record), clientv3.OpPut(laterSettingsKey, "{}")}
 	revision, err := t.commit(ctx, []clientv3.Cmp{unchanged(schedulerConfigKey, read.Revision)}, writes)
 	if err != nil {
 		return read, err
 	}
 	return SchedulerConfig{next, revision}, nil
-}
-
-// configWrites returns the etcd operations that store the scheduler config.
-//
-// Settings newer than feature level 1 are stored under a separate key, where old drivers do not see them (L13). After
-// a downgrade, one unknown setting would make an old driver reset all settings to their defaults. That could lower
-// the number of replicas.
-func configWrites(s *pdpb.SchedulerRecord) ([]clientv3.Op, error) {
-	first, later := proto.CloneOf(s), map[string]string{}
-	for name, value := range s.GetSettings() {
-		if !knownAtFirstLevel(name) {
-			later[name] = value
-			delete(first.Settings, name)
-		}
-	}
-	record, err := encode(first)
-	if err != nil {
-		return nil, err
-	}
-	settings, err := encodeJSON(later)
-	return []clientv3.Op{clientv3.OpPut(schedulerConfigKey, record), clientv3.OpPut(laterSettingsKey, settings)}, err
-}
-
-// knownAtFirstLevel reports whether a setting exists at feature level 1. The list never changes.
-func knownAtFirstLevel(setting string) bool {
-	switch setting {
-	case "placement.replicas", "placement.labels", "placement.isolation", "placement.disk-stop", "placement.store-replicas",
-		"limit.store-incoming", "limit.store-outgoing", "limit.store-transfers", "limit.operators",
-		"store.disconnected-after", "store.down-after", "replica.dead-after", "hot.share", "hot.floor":
-		return true
-	}
-	return false
 }
 
 // ChangeStore applies the callback to the record of a registered store, and writes the result. After a conflict it

@@ -9,8 +9,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// durabilityKey tracks the latest change of the durability settings, such as wal.sync. The key exists only once the
-// cluster's feature level has reached level.Durability.
+// durabilityKey tracks the latest change of the durability settings, such as wal.sync.
 const durabilityKey = root + "durability"
 
 // DurabilityPlan is etcd's record of the durability settings, such as wal.sync, and of the progress of a change to

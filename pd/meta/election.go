@@ -21,7 +21,7 @@ type Candidate struct {
 	Newest level.Level `json:"newest_level,omitempty"`
 	// Oldest is the floor of the driver's release. It is zero in releases without one.
 	Oldest level.Level `json:"oldest_level,omitempty"`
-	// KnowsStorageQuotas is false if the driver's release cannot read an access policy that has a storage quota.
+	// KnowsStorageQuotas must be true, or a leader of 1.0.0-rc.4 refuses storage quotas.
 	KnowsStorageQuotas bool `json:"knows_storage_quotas,omitempty"`
 	// Flags holds those command-line flags of the driver that apply only to a new cluster.
 	Flags map[string]string `json:"flags,omitempty"`

@@ -28,7 +28,7 @@ const (
 	storePrefix        = root + "stores/"
 	shardPrefix        = root + "shards/"
 	schedulerConfigKey = root + "steering"
-	// laterSettingsKey holds the settings that were added after feature level 1.
+	// laterSettingsKey holds some of the settings if a release up to 1.0.0-rc.4 has written them last.
 	laterSettingsKey = root + "settings"
 	// accessKey holds the users, roles and quotas.
 	accessKey    = root + "access"

@@ -15,7 +15,7 @@ import (
 func TestAfterTheRaiseOnlyNewStoresRegister(t *testing.T) {
 	term := newTerm(t, member.Client(t), "a")
 	admit(t, term, request("x", 1, 10))
-	if err := errors.Join(term.RaiseLevel(t.Context(), level.Newest), term.RaiseLevel(t.Context(), level.First)); err != nil {
+	if err := errors.Join(term.RaiseLevel(t.Context(), level.Newest), term.RaiseLevel(t.Context(), level.Oldest)); err != nil {
 		t.Fatal(err)
 	}
 	req := request("x", 2, 20)
@@ -50,21 +50,23 @@ func TestAnUpgradedDriverReplacesItsFormerCandidacy(t *testing.T) {
 	}
 }
 
-func TestNewerSettingsAreHiddenFromDriversOfTheFirstLevel(t *testing.T) {
+func TestSettingsUnderTheSecondKeyAreReadAndDoNotOutlastAChange(t *testing.T) {
 	etcd := member.Client(t)
 	term := newTerm(t, etcd, "a")
-	var read SchedulerConfig
-	for _, want := range []map[string]string{{"placement.replicas": "5", "level.raise-after": "2h"}, {"level.raise-after": "3h"}, {}} {
-		_, err := term.WriteSchedulerConfig(t.Context(), read, &pdpb.SchedulerRecord{Settings: want})
-		if err != nil {
+	for key, value := range map[string]string{schedulerConfigKey: `{"settings":{"placement.replicas":"5"}}`, laterSettingsKey: `{"level.raise-after":"2h"}`} {
+		if _, err := etcd.Put(t.Context(), key, value); err != nil {
 			t.Fatal(err)
 		}
-		if read, err = term.ReadSchedulerConfig(t.Context()); err != nil || !maps.Equal(read.Settings, want) {
+	}
+	want := map[string]string{"placement.replicas": "5", "level.raise-after": "2h"}
+	for _, next := range []map[string]string{{"level.raise-after": "3h"}, {}, nil} {
+		read, err := term.ReadSchedulerConfig(t.Context())
+		if err != nil || !maps.Equal(read.Settings, want) {
 			t.Fatalf("read %v, %v; want %v", read, err, want)
 		}
-		record, err := etcd.Get(t.Context(), schedulerConfigKey)
-		if err != nil || strings.Contains(string(record.Kvs[0].Value), "raise-after") {
-			t.Errorf("the scheduler config is %v, %v", record, err)
+		if _, err := term.WriteSchedulerConfig(t.Context(), read, &pdpb.SchedulerRecord{Settings: next}); err != nil {
+			t.Fatal(err)
 		}
+		want = next
 	}
 }

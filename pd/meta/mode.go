@@ -2,8 +2,7 @@ package meta
 
 import "context"
 
-// modeKey holds the cluster's mode, as last reported by a router. It may be written at any feature level, because
-// drivers of older releases never read it.
+// modeKey holds the cluster's mode, as last reported by a router.
 const modeKey = root + "mode"
 
 // Mode is the cluster's mode as routers have reported it: read-write, read-only or standby. Of two modes, the one

@@ -11,8 +11,6 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// The records in this file may be written at any feature level, because older drivers never read their keys.
-
 // StopGrant is the permission for one store to stop. It is valid only during the recorded boot of that store.
 type StopGrant struct {
 	Store ident.StoreID `json:"store"`
@@ -24,7 +22,7 @@ type StopGrant struct {
 type Router struct {
 	Addr     string `json:"addr"`
 	Instance string `json:"instance"`
-	// Newest is the highest feature level that the router supports. Older drivers ignore it, and leave it out.
+	// Newest is the highest feature level that the router supports. Old records lack it.
 	Newest level.Level `json:"newest_level,omitempty"`
 }
 

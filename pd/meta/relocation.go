@@ -17,8 +17,6 @@ import (
 // Relocation is the etcd record that says that the drivers have started with existing data at new addresses (R69).
 // This cluster may then be a clone, running on copies of another cluster's disks. The store addresses in etcd could
 // lead to that other cluster, and must not be trusted.
-//
-// The record needs no feature level, because older drivers never read it.
 type Relocation struct {
 	// Boots has, by store ID, each store's boot number at the time when the drivers' addresses changed.
 	Boots map[uint64]uint64 `json:"boots,omitempty"`

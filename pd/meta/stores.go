@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -166,13 +165,7 @@ func (t *Term) addStore(ctx context.Context, req *pdpb.RegisterRequest) (Store, 
 // makes the driver send out the list of stores again.
 func (t *Term) updateStore(ctx context.Context, old Store, req *pdpb.RegisterRequest) (Store, error) {
 	s := described(proto.CloneOf(old.Store), req)
-	current, err := t.Level(ctx)
-	if err != nil {
-		return Store{}, err
-	}
-	if current >= level.Repair {
-		s.Ancestors = lineage.Recent(req.Ancestors)
-	}
+	s.Ancestors = lineage.Recent(req.Ancestors)
 	return t.writeStore(ctx, s, []clientv3.Cmp{unchanged(storeKey(ident.StoreID(s.Id)), old.Revision)}, nil)
 }
 

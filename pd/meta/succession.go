@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
@@ -19,14 +18,10 @@ func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.Stor
 	}
 	s.Weight = former.Weight
 	s.GivenLabels = former.GivenLabels
-	current, err := t.Level(ctx)
 	// Set s.Line to the first store in the series of replacements. For example, if store 7 replaces 4, and 9 replaces
-	// 7, then 7 and 9 have Line 4. At lower feature levels, leave the field unset, because an older driver would
-	// refuse the record (L12).
-	if current >= level.Repair {
-		s.Line = cmp.Or(former.Line, former.Id)
-	}
-	return err
+	// 7, then 7 and 9 have Line 4.
+	s.Line = cmp.Or(former.Line, former.Id)
+	return nil
 }
 
 // predecessor returns the store that a new store replaces, or nil. It prefers the latest store at the same address,

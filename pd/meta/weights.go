@@ -7,7 +7,7 @@ import (
 )
 
 // WeightScale is etcd's record of what the weights of stores mean. The type of the same name in pd/cluster explains
-// it. It may be written at any feature level, because older drivers never read its key.
+// it.
 type WeightScale struct {
 	UnitBytes uint64                    `json:"unit_bytes"`
 	Earlier   map[ident.StoreID]float64 `json:"earlier,omitempty"`

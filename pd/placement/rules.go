@@ -65,9 +65,8 @@ type Rules struct {
 	// TxnSyncOff lets stores acknowledge the steps of a cross-shard transaction without syncing them to disk.
 	TxnSyncOff bool
 
-	// SplitAuto enables automatic splits. SplitAutoSet is true if an administrator has set SplitAuto explicitly.
-	// Otherwise Rules.For chooses a default that suits the cluster.
-	SplitAuto, SplitAutoSet bool
+	// SplitAutoOff stops automatic splits.
+	SplitAutoOff bool
 	// SplitBytes is the size above which a shard splits. Default 8 GiB. Sending a snapshot of that size takes about
 	// two minutes at the default rate.
 	SplitBytes uint64
@@ -111,18 +110,6 @@ func (r Rules) WithDefaults() Rules {
 	r.SplitSpreadRate = cmp.Or(r.SplitSpreadRate, 5000)
 	r.SplitMaxReplicas = cmp.Or(r.SplitMaxReplicas, 32)
 	r.SplitWindow = cmp.Or(r.SplitWindow, 10*time.Minute)
-	return r
-}
-
-// For returns the rules with the default of SplitAuto filled in to suit the given cluster. An administrator's
-// explicit choice is kept.
-//
-// By default, automatic splits are on only if all stores and routers support multi-shard transactions. Without these,
-// an atomic write would fail once a split had separated its keys (S28).
-func (r Rules) For(survey *cluster.Survey) Rules {
-	if !r.SplitAutoSet {
-		r.SplitAuto = survey.SplitHazard == ""
-	}
 	return r
 }
 

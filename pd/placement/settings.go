@@ -18,12 +18,8 @@ const (
 	IsolationSetting = "placement.isolation"
 )
 
-// Names of two settings that have a risky value. An administrator must confirm turning txn.sync off. Turning
-// split.auto on needs confirmation if a split could break client applications.
-const (
-	SplitAutoSetting = "split.auto"
-	TxnSyncSetting   = "txn.sync"
-)
+// TxnSyncSetting names a setting that an administrator must confirm to turn off.
+const TxnSyncSetting = "txn.sync"
 
 const replicasHint = "give an odd number from 1 to 7"
 
@@ -69,7 +65,7 @@ func Settings() []Setting {
 		{TxnSyncSetting, "whether transactions over several shards stay whole through a power failure: on or off", func(r *Rules) any {
 			return inverted{&r.TxnSyncOff}
 		}},
-		{SplitAutoSetting, "whether shards split by themselves: on or off", func(r *Rules) any { return &r.SplitAuto }},
+		{"split.auto", "whether shards split by themselves: on or off", func(r *Rules) any { return inverted{&r.SplitAutoOff} }},
 		{"split.bytes", "size above which a shard splits", func(r *Rules) any { return &r.SplitBytes }},
 		{
 			"split.spread-bytes", "size from which a shard splits if there are fewer than four per store, and from which namespaces are separated",
@@ -90,8 +86,6 @@ func (s Setting) Value(r Rules) string {
 	switch v := s.field(&r).(type) {
 	case *int:
 		return strconv.Itoa(*v)
-	case *bool:
-		return onOrOff(*v)
 	case inverted:
 		return onOrOff(!*v.off)
 	case *uint64:
@@ -156,7 +150,6 @@ func RulesOf(values map[string]string) (r Rules, ignored map[string]error) {
 			delete(ignored, s.Name)
 		}
 	}
-	r.SplitAutoSet = values[SplitAutoSetting] != "" && ignored[SplitAutoSetting] == nil
 	return r, ignored
 }
 
@@ -189,24 +182,9 @@ func Change(stored map[string]string, name, value string) (map[string]string, er
 		return nil, fmt.Errorf("%s cannot be %q: %s; give %d or %d", name, value, EvenReplicas(n), n-1, n+1)
 	}
 	if !removes {
-		next[name] = s.storedForm(rules, value)
+		next[name] = value
 	}
 	return next, nil
-}
-
-// storedForm returns the text to store for a value that the rules have accepted. A duration is stored in Go's syntax,
-// because an older release ignores any other after a rollback, and would raise the feature level by default (L13).
-func (s Setting) storedForm(r Rules, value string) string {
-	if _, err := time.ParseDuration(value); err == nil {
-		return value
-	}
-	switch v := s.field(&r).(type) {
-	case *time.Duration:
-		return v.String()
-	case orOff:
-		return v.String()
-	}
-	return value
 }
 
 // EvenReplicas explains what is wrong with an even number of replicas.
@@ -232,11 +210,6 @@ func (s Setting) apply(r Rules, value string) (_ Rules, err error) {
 	case *int:
 		*v, err = strconv.Atoi(value)
 		hint = "a whole number"
-	case *bool:
-		if value != "on" && value != "off" {
-			return r, errNotOnOrOff
-		}
-		*v = value == "on"
 	case inverted:
 		if value != "on" && value != "off" {
 			return r, errNotOnOrOff
@@ -271,7 +244,7 @@ func (s Setting) apply(r Rules, value string) (_ Rules, err error) {
 	return r, fmt.Errorf("give %s, such as %s", hint, s.Value(Rules{}.WithDefaults()))
 }
 
-// parseDuration accepts Go's syntax, which stored settings have, and that of [input.Span].
+// parseDuration accepts Go's syntax, and that of [input.Span].
 func parseDuration(text string) (time.Duration, error) {
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil

@@ -15,7 +15,7 @@ func TestSettingsRoundTrip(t *testing.T) {
 		values[s.Name] = s.Value(Rules{}.WithDefaults())
 	}
 	r, ignored := RulesOf(values)
-	if len(ignored) > 0 || !reflect.DeepEqual(r, Rules{SplitAutoSet: true}.WithDefaults()) {
+	if len(ignored) > 0 || !reflect.DeepEqual(r, Rules{}.WithDefaults()) {
 		t.Errorf("the defaults came back as %+v, %v", r, ignored)
 	}
 	r, ignored = RulesOf(map[string]string{"placement.replicas": "5", "store.down-after": "20s", "placement.labels": "dc, host"})
@@ -24,20 +24,16 @@ func TestSettingsRoundTrip(t *testing.T) {
 	}
 }
 
-// L13: an older release reads durations with time.ParseDuration, and falls back to the default if that fails.
-func TestDaysAndOffAreStoredSoThatAnOlderReleaseReadsThem(t *testing.T) {
-	for _, c := range []struct {
-		name, value, shown string
-		hours              float64
-	}{
-		{"level.raise-after", "30d", "720h0m0s", 720},
-		{"level.raise-after", "off", "off", 876_000},
-		{"verify.interval", "1 week", "168h0m0s", 168},
+func TestDaysAndOffAreAcceptedAndSoAreTheirStoredForms(t *testing.T) {
+	for _, c := range []struct{ name, value, shown string }{
+		{"level.raise-after", "30d", "720h0m0s"},
+		{"level.raise-after", "off", "off"},
+		{"level.raise-after", "876000h0m0s", "off"},
+		{"verify.interval", "1 week", "168h0m0s"},
 	} {
 		stored, err := Change(nil, c.name, c.value)
-		older, _ := time.ParseDuration(stored[c.name])
 		rules, _ := RulesOf(stored)
-		if s, _ := Lookup(c.name); err != nil || older.Hours() != c.hours || s.Value(rules) != c.shown {
+		if s, _ := Lookup(c.name); err != nil || s.Value(rules) != c.shown {
 			t.Errorf("%s=%s is stored as %v, and shown as %s: %v", c.name, c.value, stored, s.Value(rules), err)
 		}
 	}
@@ -84,7 +80,7 @@ func TestARefusedChangeNamesTheRemedy(t *testing.T) {
 		{"store.down-after", "3s", "longer than store.disconnected-after (5s)"},
 		{LabelsSetting, "zone", `placement.isolation "dc" must be one of`},
 		{LabelsSetting, "", `placement.isolation "dc" must be one of`},
-		{SplitAutoSetting, "true", "give on or off"},
+		{"split.auto", "true", "give on or off"},
 		{"split.bytes", "8", "give a unit, such as 8GiB"},
 		{"split.bytes", "-1GiB", "give a size, such as 8GiB"},
 		{"placement.replica", "", "there is no setting"},

@@ -74,7 +74,7 @@ type mShard struct {
 
 func newModel(stores, shards int) *model {
 	m := &model{
-		now: time.Unix(1_000_000, 0), rules: placement.Rules{}.WithDefaults(), controller: operation.NewController(),
+		now: time.Unix(1_000_000, 0), rules: placement.Rules{SplitAutoOff: true}.WithDefaults(), controller: operation.NewController(),
 		downAfter: 30 * time.Second, bytesPerTick: 1 << 40, planned: map[string]int{}, replicasAt: map[*operation.Operation]int{},
 		repairsSent: map[ident.StoreID]int{},
 	}

@@ -64,7 +64,7 @@ func (m *model) worstShare(t *testing.T, step int) (worst float64) {
 
 // growBySplits lets the shards split until there are eight times as many.
 func (m *model) growBySplits(t *testing.T) *model {
-	m.rules.SplitAuto, m.rules.SplitWindow, m.rules.SplitMaxReplicas = true, time.Second, 100
+	m.rules.SplitAutoOff, m.rules.SplitWindow, m.rules.SplitMaxReplicas = false, time.Second, 100
 	m.rules.SplitBytes, m.rules.SplitSpreadBytes = m.shards[0].Bytes/6, 1<<50
 	m.bytesPerTick = m.shards[0].Bytes / 100
 	m.rest(t, 40)

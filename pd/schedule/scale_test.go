@@ -119,7 +119,7 @@ func (c *cost) String() string {
 // examines every shard in every pass.
 func newDriver(tb testing.TB, stores, shards int) *driver {
 	d := &driver{fleet: newFleet(tb, stores, shards), removals: map[ident.ShardID]*metapb.Fence{}}
-	rules := placement.Rules{SplitAuto: true, SplitBytes: fleetShardBytes / 2, SplitWindow: time.Second}
+	rules := placement.Rules{SplitBytes: fleetShardBytes / 2, SplitWindow: time.Second}
 	d.in = Input{
 		Rules: rules.WithDefaults(), Controller: operation.NewController(), History: &History{},
 		MaySplit: func(id ident.ShardID) error { return d.view.MaySplit(id, d.now) },

@@ -31,7 +31,7 @@ type Split struct {
 // Splits returns the automatic splits to begin now. Call it only after starting the operations that Pass has planned,
 // because all other schedulers have priority over splits.
 func Splits(in Input) []Split {
-	if !in.Survey.Settled || !in.Rules.SplitAuto || (in.Paused != nil && in.Paused(SplitScheduler)) {
+	if !in.Survey.Settled || in.Rules.SplitAutoOff || (in.Paused != nil && in.Paused(SplitScheduler)) {
 		return nil
 	}
 	sp := newSplitter(open(in))
@@ -65,7 +65,7 @@ func Splits(in Input) []Split {
 // not foresee the splits of their children.
 func DueSplits(in Input) []Split {
 	sp := newSplitter(open(in))
-	if !in.Rules.SplitAuto || sp.scanObstacle() != "" {
+	if in.Rules.SplitAutoOff || sp.scanObstacle() != "" {
 		return nil
 	}
 	var splits []Split
@@ -233,9 +233,6 @@ func (sp *splitter) scanObstacle() string {
 func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
 	if sh.Split.Diverged {
 		return "the copies of its last attempt differed, so only `miructl shard split` tries again"
-	}
-	if sh.Split.LacksTransactions && !sp.Rules.SplitAutoSet {
-		return "it has not reached the cluster's feature level, so a split could still break atomic batches and MSETNX"
 	}
 	if left := sp.backoff(sh); left > 0 {
 		return fmt.Sprintf("attempt %d was given up (%s), and the next is due in %v", sh.Split.Failures, sh.Split.Failure, left.Round(time.Second))

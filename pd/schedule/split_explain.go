@@ -18,7 +18,9 @@ func explainSplit(ps *pass, sh *cluster.ShardInfo) {
 		return
 	}
 	sp := newSplitter(ps)
-	sp.saySetting()
+	if sp.Rules.SplitAutoOff {
+		sp.say(splitsAreOff)
+	}
 	reason, due := sp.reason(sh)
 	if !due {
 		if len(sh.Split.Namespaces) > 1 {
@@ -34,23 +36,7 @@ func explainSplit(ps *pass, sh *cluster.ShardInfo) {
 	}
 }
 
-// saySetting explains why split.auto is on or off, in the output of `miructl scheduler why`. It says nothing if an
-// administrator has turned the setting on.
-func (sp *splitter) saySetting() {
-	switch {
-	case !sp.Rules.SplitAuto:
-		sp.say("%s", sp.whyOff())
-	case !sp.Rules.SplitAutoSet:
-		sp.say("split.auto is on by default: the cluster and all routers have transactions over several shards, so a split breaks no program")
-	}
-}
-
-func (sp *splitter) whyOff() string {
-	if sp.Rules.SplitAutoSet || sp.SplitHazard == "" {
-		return "split.auto is off"
-	}
-	return "split.auto is off by default while " + sp.SplitHazard + ", because a split can break atomic batches and MSETNX over several tags"
-}
+const splitsAreOff = "split.auto is off"
 
 func (sp *splitter) whyNotSpread(sh *cluster.ShardInfo) string {
 	switch busy := sp.history.busyFor(sh.ID); {
@@ -99,7 +85,9 @@ func (sp *splitter) anyObstacle(sh *cluster.ShardInfo, reason splitReason) strin
 
 func explainSplitOf(ps *pass, at int) {
 	sp := newSplitter(ps)
-	sp.saySetting()
+	if sp.Rules.SplitAutoOff {
+		sp.say(splitsAreOff)
+	}
 	if v := ps.StoreSplitVerdict(&cluster.ShardInfo{}, at); v.Filter != "" {
 		ps.say("its shards do not split now: %s", v.Why)
 		return
@@ -140,12 +128,12 @@ func (ps *pass) findUnsplit() []health.Issue {
 // unsplit returns an issue if a shard should split, but a lasting cause prevents the split.
 func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ health.Issue, found bool) {
 	reason, due := sp.reason(sh)
-	if sh.Split.Running || (!sp.oversized(sh) && (!sp.Rules.SplitAuto || !due)) {
+	if sh.Split.Running || (!sp.oversized(sh) && (sp.Rules.SplitAutoOff || !due)) {
 		return health.Issue{}, false
 	}
 	what := fmt.Sprintf("shard %v has %s and does not split", sh.ID, humanize.IBytes(sh.Bytes))
 	byHand := fmt.Sprintf("`miructl shard split %v`", sh.ID)
-	separates := sp.Rules.SplitAuto && reason.onlySeparates
+	separates := !sp.Rules.SplitAutoOff && reason.onlySeparates
 	if separates {
 		what, byHand = fmt.Sprintf("shard %v does not split %s", sh.ID, reason.text), "`miructl namespace isolate NAME`"
 	}
@@ -160,8 +148,8 @@ func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ health.Issue, found bool) 
 			"large shards are slow to move and repair: "+sizeAdvice(n)+", or raise split.bytes")
 	case onlyBySize && !sp.splitHelps(sh):
 		return notice(pdpb.NoticeSplitOneTag, "one key or tag holds most of it", "spread that data over more tags, or a collection over more keys")
-	case !sp.Rules.SplitAuto:
-		return notice(pdpb.NoticeSplitOff, sp.whyOff(), "large shards are slow to move and repair: "+byHand+", or raise split.bytes")
+	case sp.Rules.SplitAutoOff:
+		return notice(pdpb.NoticeSplitOff, splitsAreOff, "large shards are slow to move and repair: "+byHand+", or raise split.bytes")
 	case full:
 		return notice(pdpb.NoticeSplitNeedsStores, fmt.Sprintf("store %v has no room (%s)", room.Store, room.Why), "add stores")
 	case sp.scanObstacle() != "":

@@ -46,13 +46,10 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	if len(plan.Cuts) == 0 || sh.Split.Running {
 		return isolation, nil
 	}
-	if ps.SplitHazard != "" {
-		return isolation, fmt.Errorf("a split could break atomic batches and MSETNX while %s; upgrade it first", ps.SplitHazard)
-	}
 	if err := ps.checkIsolationRoom(sh, len(plan.Cuts)); err != nil {
 		return isolation, err
 	}
-	if shortage := ps.splitRoomShortage(sh, len(plan.Cuts)); shortage != "" && ps.Rules.SplitAuto {
+	if shortage := ps.splitRoomShortage(sh, len(plan.Cuts)); shortage != "" && !ps.Rules.SplitAutoOff {
 		isolation.Warning = shortage + "; add a store and rebalance, or raise placement.store-replicas and the stores' --max-replicas"
 	}
 	return isolation, nil
@@ -156,7 +153,7 @@ func (ps *pass) findIsolationCosts() (all []health.Issue) {
 		})
 	}
 	for at := range ps.Stores {
-		if v, full := ps.FilledByIsolations(at); full && ps.Rules.SplitAuto {
+		if v, full := ps.FilledByIsolations(at); full && !ps.Rules.SplitAutoOff {
 			return append(all, health.Issue{
 				Kind: pdpb.NoticeIsolationEndedSplits, Notice: true,
 				What: fmt.Sprintf("no shard of store %v splits automatically: %s", v.Store, v.Why), Todo: "add stores, or raise that limit",

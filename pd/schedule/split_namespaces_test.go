@@ -242,7 +242,7 @@ func TestAnIsolationWarnsIfItTakesTheRoomOfAutomaticSplits(t *testing.T) {
 	for most, short := range map[int]bool{23: true, 24: false} {
 		for _, auto := range []bool{false, true} {
 			m := withNamespaces(shop)
-			m.rules.SplitAuto, m.rules.SplitMaxReplicas, m.store(2).MaxReplicas = auto, 4096, most
+			m.rules.SplitAutoOff, m.rules.SplitMaxReplicas, m.store(2).MaxReplicas = !auto, 4096, most
 			plan, err := Isolate(m.input(m.paint()), shop)
 			if err != nil || (plan.Warning != "") != (short && auto) {
 				t.Errorf("with at most %d replicas and split.auto %v: the warning %q, %v", most, auto, plan.Warning, err)
@@ -268,6 +268,6 @@ func TestHealthNotesWhatIsolationsLeaveBehind(t *testing.T) {
 	expect("at the limit", pdpb.NoticeIsolationEndedSplits)
 	m.shards[0].Split.Namespaces = nil
 	expect("after the removal", pdpb.NoticeIsolationUnused+pdpb.NoticeIsolationEndedSplits)
-	m.rules.SplitAuto = false
+	m.rules.SplitAutoOff = true
 	expect("without automatic splits", pdpb.NoticeIsolationUnused)
 }

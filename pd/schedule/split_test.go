@@ -19,7 +19,7 @@ const (
 // splitModel has three stores with shards of the given sizes, and splits automatically.
 func splitModel(sizes ...uint64) *model {
 	m := newModel(3, 0)
-	m.rules.SplitAuto, m.rules.SplitWindow, m.bytesPerTick = true, testWindow, gib
+	m.rules.SplitAutoOff, m.rules.SplitWindow, m.bytesPerTick = false, testWindow, gib
 	for _, bytes := range sizes {
 		m.addShard(bytes, 1, 2, 3)
 	}
@@ -99,9 +99,9 @@ func (m *model) expectShares(t *testing.T, shards int) {
 func TestRepairComesBeforeSplits(t *testing.T) {
 	m := splitModel(20*gib, 20*gib)
 	m.join(nil)
-	m.rules.SplitAuto = false
+	m.rules.SplitAutoOff = true
 	settle(t, m)
-	m.rules.SplitAuto = true
+	m.rules.SplitAutoOff = false
 	m.runFor(5 * time.Second)
 	i := slices.IndexFunc(m.shards, func(sh *mShard) bool { return sh.Split.Running })
 	if i < 0 {
@@ -124,7 +124,7 @@ func TestALargeShardSplitsUnlessSomethingStandsAgainstIt(t *testing.T) {
 		"rare scans":      {arrange: func(m *model) { m.firstPages, m.shards[1].Writes = 150, 4000 }},
 		"scans when idle": {arrange: func(m *model) { m.firstPages = 16 }},
 
-		"off":           {func(m *model) { m.rules.SplitAuto = false }, "split.auto is off", pdpb.NoticeSplitOff},
+		"off":           {func(m *model) { m.rules.SplitAutoOff = true }, "split.auto is off", pdpb.NoticeSplitOff},
 		"paused":        {func(m *model) { m.paused = []string{SplitScheduler} }, "is paused", ""},
 		"a new driver":  {func(m *model) { m.rules.SplitWindow = time.Hour }, "observes the load for another", ""},
 		"short scans":   {func(m *model) { m.firstPages, m.shards[1].Writes = 400, 4000 }, "short scans were 10 %", pdpb.NoticeSplitUnderScans},
@@ -138,8 +138,7 @@ func TestALargeShardSplitsUnlessSomethingStandsAgainstIt(t *testing.T) {
 			func(m *model) { m.store(3).CapacityBytes, m.store(3).AvailableBytes = 35*gib, 35*gib },
 			"store 3: its disk of 35 GiB would be 86 % full", pdpb.NoticeSplitNeedsStores,
 		},
-		"a refusal":        {func(m *model) { m.refusal = errors.New("the level is 3") }, "the level is 3", ""},
-		"a lower level":    {func(m *model) { m.shards[0].Split.LacksTransactions = true }, "has not reached the cluster's feature level", ""},
+		"a refusal":        {func(m *model) { m.refusal = errors.New("it has no leader") }, "it has no leader", ""},
 		"differing copies": {func(m *model) { m.shards[0].Split.Diverged = true }, "copies of its last attempt differed", ""},
 	} {
 		m := oneLarge()

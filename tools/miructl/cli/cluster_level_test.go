@@ -18,12 +18,11 @@ func TestTheLevelIsShownWithItsNextStep(t *testing.T) {
 		"store 2 is old: upgrade it\nRollback: possible": {
 			Level: 1, NewestLevel: newest, Blockers: []*pdpb.Finding{{What: "store 2 is old", Todo: "upgrade it"}},
 		},
-		"raise-after is off":                                     {Level: 1, NewestLevel: newest, RaiseInMs: uint64((input.MaxSpan - time.Hour).Milliseconds())},
-		"wait for the raise:\n  level 12: fields":                {Level: 11, NewestLevel: newest},
+		"raise-after is off": {Level: 1, NewestLevel: newest, RaiseInMs: uint64((input.MaxSpan - time.Hour).Milliseconds())},
 		fmt.Sprintf("wait for the raise:\n  level %d: ", newest): {Level: newest - 1, NewestLevel: newest},
-		"raised in 1m30s":                                        {Level: 1, NewestLevel: newest, RaiseInMs: 90_400},
-		"Shards below this level: 3.":                            {Level: newest, NewestLevel: newest, ShardsBehind: 3},
-		"only by restoring a backup":                             {Level: newest, NewestLevel: newest},
+		"raised in 1m30s":             {Level: 1, NewestLevel: newest, RaiseInMs: 90_400},
+		"Shards below this level: 3.": {Level: newest, NewestLevel: newest, ShardsBehind: 3},
+		"only by restoring a backup":  {Level: newest, NewestLevel: newest},
 	} {
 		var out strings.Builder
 		viewLevel(&pdpb.ClusterStatusResponse{PdLeader: "a:1", Level: status}).show(&out)

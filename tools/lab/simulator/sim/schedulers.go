@@ -113,7 +113,7 @@ func (d *driver) dropLeavers(survey *cluster.Survey) {
 
 func (d *driver) pass(survey *cluster.Survey) {
 	w, p := d.pd.world, &d.planner
-	rules := pdplacement.Rules{Replicas: w.shape.replicas, SplitAuto: w.shape.splits, SplitAutoSet: true, SplitWindow: time.Second}.WithDefaults()
+	rules := pdplacement.Rules{Replicas: w.shape.replicas, SplitAutoOff: !w.shape.splits, SplitWindow: time.Second}.WithDefaults()
 	p.history.Observe(survey, rules)
 	p.locality = p.locality.Observe(survey, rules)
 	in := schedule.Input{
