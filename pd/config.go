@@ -214,6 +214,7 @@ func (c Config) embedded() etcd.Config {
 		Alone:          c.Alone,
 		TLS:            c.TLS,
 		Log:            c.Log,
+		MayJoin:        meta.CheckDrivers, // a member that joined and then exited could cost the others their quorum
 		HoldsLease:     meta.IsCandidate,
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"testing"
 	"time"
@@ -17,6 +18,8 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/pd/meta/etcd"
+	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -253,6 +256,27 @@ func TestAFollowerExitsBesideALeaderThatServesBelowTheFloor(t *testing.T) {
 			c.runDriver(newest)
 			c.wantExit(startOn(t, member.Client(t), Config{}), want)
 		})
+	}
+}
+
+func TestANewDriverDoesNotJoinTheEtcdOfAnOlderOne(t *testing.T) {
+	t.Parallel()
+	addrs := etcdtest.FreeAddrs(t, 6)
+	old, err := etcd.Start(t.Context(), etcd.Config{Name: "old", Dir: t.TempDir(), ClientAddr: addrs[0], PeerAddr: addrs[1], Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = old.Close(context.Background()) })
+	<-old.Ready()
+	c := &stoppedCluster{T: t, etcd: old.Client()}
+	c.put(formatKey, fmt.Sprint(level.Oldest-1))
+	c.runDriver(level.Oldest - 1)
+	p := startEmbedded(t, Config{
+		Name: "new", DataDir: t.TempDir(), Join: addrs[:1], Addr: addrs[2], EtcdClientAddr: addrs[3], EtcdPeerAddr: addrs[4], MetricsAddr: addrs[5],
+	})
+	c.wantExit(p, "placement driver old supports only")
+	if members := old.Members(); len(members) != 1 {
+		t.Errorf("the members are %v", members)
 	}
 }
 

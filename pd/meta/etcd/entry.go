@@ -15,6 +15,8 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // entry says how an etcd member with an empty data directory enters a cluster: by bootstrapping a new one, or by
@@ -76,7 +78,7 @@ func (c Config) await(ctx context.Context, try func() error) error {
 	nextLog := time.Now().Add(quorumExpectedAfter)
 	for pause := firstEntryPause; ; pause = min(pause+firstEntryPause, maxEntryPause) {
 		err := try()
-		if err == nil || errors.Is(err, ErrTaken) || errors.Is(err, errNotListed) {
+		if err == nil || errors.Is(err, ErrTaken) || errors.Is(err, errNotListed) || errors.Is(err, level.ErrBelowFloor) {
 			return err
 		}
 		if c.Waiting != nil {

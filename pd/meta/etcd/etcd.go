@@ -51,6 +51,8 @@ type Config struct {
 	// HoldsLease, if set, reports whether the named driver is still renewing its lease in etcd. That shows that the
 	// driver is running, even if this machine cannot reach it.
 	HoldsLease func(context.Context, *clientv3.Client, string) (bool, error)
+	// MayJoin, if set, is asked before this member changes the cluster in order to join it. level.ErrBelowFloor is final.
+	MayJoin func(context.Context, *clientv3.Client) error
 	// Waiting, if set, is called with the reason why Start has not returned yet.
 	Waiting func(cause error)
 

@@ -39,6 +39,11 @@ func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (
 		return nil, fmt.Errorf("ask %s for the members of the cluster: %w; name the etcd client addresses of placement drivers that run with --join",
 			strings.Join(endpoints, ","), err)
 	}
+	if c.MayJoin != nil {
+		if err := c.MayJoin(ctx, client); err != nil {
+			return nil, err
+		}
+	}
 	all := list.Members
 	for _, m := range list.Members {
 		if at := wildcardURL(m); at != "" && m.Name != c.Name {
