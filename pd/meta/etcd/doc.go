@@ -9,6 +9,7 @@
 //	whether to bootstrap or to join            entry.go
 //	the token of a new cluster                 bootstrap.go
 //	how a new member gets its vote             learner.go
+//	a start that stalls after a snapshot       stalled.go
 //	a directory that is an old copy            outdated.go
 //	questions to other members                 peers.go
 //	a directory at a new address               relocation.go

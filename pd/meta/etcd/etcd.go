@@ -142,6 +142,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	s.ready, s.outdated = make(chan struct{}), outdated
 	s.relocation.Store(relocation)
 	go s.finishStart(c)
+	go s.unstall(c)
 	return s, nil
 }
 

@@ -34,6 +34,13 @@ const (
 	quorumExpectedAfter = 10 * time.Second
 )
 
+// Limits for a start that stalls after a snapshot (stalled.go).
+const (
+	// maxApplyGap is how far etcd's applied index may lag before etcd refuses all proposals.
+	maxApplyGap        = 5000
+	stallCheckInterval = 500 * time.Millisecond
+)
+
 // Limits for warning that an external etcd may fill up (external.go).
 const (
 	inspectEvery = 10 * time.Minute
