@@ -19,7 +19,7 @@ import (
 const loopback = "127.0.0.1"
 
 // Daemon describes a placement driver, a store or a router. Each exported field is the flag of that name. An empty
-// field adds no flag, so older releases can be started too.
+// field adds no flag.
 type Daemon struct {
 	DataDir, RaftLogDir, PD          string
 	Addr, AdvertiseAddr, MetricsAddr string

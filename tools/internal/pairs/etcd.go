@@ -23,7 +23,6 @@ const etcdName = "etcd"
 const etcdLeased = "leased"
 
 // etcdClient is the part of the workload that puts new keys into an etcd. It is safe for concurrent use.
-// A nil one does nothing.
 type etcdClient struct {
 	ctx   context.Context
 	conn  *grpc.ClientConn
@@ -37,11 +36,7 @@ type etcdClient struct {
 	repeated error
 }
 
-// addEtcd does nothing if the router lacks etcd's API.
 func (t *trial) addEtcd(token string) error {
-	if t.router.EtcdAddr() == "" {
-		return nil
-	}
 	if err := t.miructl("namespace", "create", etcdName, "--etcd"); err != nil {
 		return err
 	}
@@ -57,9 +52,6 @@ func (t *trial) addEtcd(token string) error {
 
 func (t *trial) leaseEtcdKey() error {
 	e := t.etcd
-	if e == nil {
-		return nil
-	}
 	return e.loggedIn(func(ctx context.Context) error {
 		lease, err := pb.NewLeaseClient(e.conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(longTTL / time.Second)})
 		if err == nil {
@@ -83,7 +75,7 @@ func (e *etcdClient) loggedIn(call func(context.Context) error) error {
 }
 
 func (e *etcdClient) run() {
-	for e != nil {
+	for {
 		select {
 		case <-e.ctx.Done():
 			return
@@ -115,9 +107,6 @@ func (e *etcdClient) put() error {
 
 // audit fails unless the etcd takes a put. It counts the acknowledged keys that are lost, and the leases that have ended early.
 func (e *etcdClient) audit() (lost, expired int, _ error) {
-	if e == nil {
-		return 0, 0, nil
-	}
 	if err := e.put(); err != nil {
 		return 0, 0, err
 	}

@@ -196,7 +196,7 @@ func move(t *trial, h *host) error {
 }
 
 func split(t *trial, _ *host) error {
-	t.request(func() error { return t.miructl("shard", "split", t.load.firstShard(), "--yes") })
+	t.request(func() error { return t.miructl("shard", "split", t.load.firstShard()) })
 	return nil
 }
 

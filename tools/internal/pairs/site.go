@@ -42,7 +42,7 @@ type SimulatedSite interface {
 // Machine runs one daemon on a data directory.
 type Machine interface {
 	Addr() string
-	// EtcdAddr is a router's port for etcd's API, or empty.
+	// EtcdAddr is a router's port for etcd's API.
 	EtcdAddr() string
 	// Start starts the process. If discardLog is true, it adds the flag --copied-raft-log=discard. That flag lets a
 	// store start on a copied data directory, by discarding its Raft log.

@@ -30,7 +30,7 @@ func Run(ctx context.Context, c Config) error {
 		}
 		defer os.RemoveAll(c.logRoot)
 	}
-	c.etcd = offersEtcd(ctx, c.BinDir)
+	c.etcd = true
 	cluster, err := start(ctx, c)
 	if err != nil {
 		return err

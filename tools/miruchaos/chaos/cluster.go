@@ -30,7 +30,7 @@ type cluster struct {
 	kv *client.Client // kv is the client for the test's own requests, such as writes that are part of a fault.
 
 	namespaces []keyspace.Namespace // the namespaces that the test has created
-	etcd       *etcdRun             // nil in a cluster without faults, or without etcd's API
+	etcd       *etcdRun             // nil in a cluster without faults
 	// hasRestoredEtcd is set while a cluster without faults holds an etcd from a backup.
 	hasRestoredEtcd bool
 

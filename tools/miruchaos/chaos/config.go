@@ -37,7 +37,7 @@ type Config struct {
 	Seed         uint64
 	Out          io.Writer // receives a line of progress for each fault
 
-	// etcd opens the routers' ports for etcd's API. Run sets it if the binaries have them.
+	// etcd opens the routers' ports for etcd's API. Run sets it.
 	etcd bool
 	// storeFlags, if set, are command-line flags for the stores. Without them, the stores get a small Raft log and a
 	// random number of workers.

@@ -114,7 +114,7 @@ func (e *endurance) split(ctx context.Context) error {
 		if err != nil || len(routes) > enduranceShards {
 			return err
 		}
-		if _, err := e.pd.Placement().SplitShard(ctx, &pdpb.SplitShardRequest{Shard: parent, Confirmed: true}); err != nil {
+		if _, err := e.pd.Placement().SplitShard(ctx, &pdpb.SplitShardRequest{Shard: parent}); err != nil {
 			return err
 		}
 		attempts++

@@ -1,12 +1,10 @@
 package chaos
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -26,7 +24,6 @@ const (
 )
 
 // etcdRun tests an etcd beside any workload. Each round has clients of its own (etcd_round.go), and one checker sees them all.
-// Its methods accept a nil receiver, which stands for binaries without etcd's API.
 type etcdRun struct {
 	cluster *cluster
 	checker *verdict.Etcd
@@ -42,17 +39,7 @@ type etcdRun struct {
 	events, renewals atomic.Int64
 }
 
-// offersEtcd reports whether the binaries have etcd's API, which older releases lack.
-func offersEtcd(ctx context.Context, binDir string) bool {
-	help, _ := exec.CommandContext(ctx, filepath.Join(binDir, "miruvor-router"), "--help").CombinedOutput() // The start reports a missing binary.
-	return bytes.Contains(help, []byte("-etcd-addr"))
-}
-
 func startEtcd(ctx context.Context, c *cluster) (*etcdRun, error) {
-	if !c.config.etcd {
-		fmt.Fprintln(c.config.Out, "these binaries lack etcd's API, so it is left out")
-		return nil, nil
-	}
 	err := launch.Await(ctx, startTakes, func(ctx context.Context) error {
 		_, err := c.miructl(ctx, c.router, "namespace", "create", etcdNamespace, "--etcd")
 		return err
@@ -81,19 +68,14 @@ func startEtcd(ctx context.Context, c *cluster) (*etcdRun, error) {
 }
 
 func (e *etcdRun) stop() {
-	if e != nil {
-		for _, client := range e.clients {
-			_ = client.Close() // only the errors of requests matter to the test
-		}
+	for _, client := range e.clients {
+		_ = client.Close() // only the errors of requests matter to the test
 	}
 }
 
 // beside runs the etcd's clients during a round of another workload, which must inject the fault that it gets. The etcd is judged
 // only if that workload finds nothing.
 func (e *etcdRun) beside(ctx context.Context, next namedFault, r *rand.Rand, run func(namedFault) error) error {
-	if e == nil {
-		return run(next)
-	}
 	round := e.startRound(ctx, r)
 	defer round.stop()
 	do := next.do
@@ -134,9 +116,6 @@ func (c *cluster) etcdShard(ctx context.Context) (*metapb.Shard, error) {
 
 // finish waits until the abandoned leases of all rounds have ended. The etcd no longer changes afterwards.
 func (e *etcdRun) finish(ctx context.Context) error {
-	if e == nil {
-		return nil
-	}
 	c := e.cluster
 	err := c.expect(ctx, "an abandoned lease of the etcd does not end", func(ctx context.Context) error {
 		_, keys, err := e.clients[0].List(ctx, etcdLeasePrefix)
@@ -155,18 +134,13 @@ func (e *etcdRun) finish(ctx context.Context) error {
 }
 
 func (e *etcdRun) report() {
-	if e != nil {
-		fmt.Fprintf(e.cluster.config.Out, "the etcd: %v; %s without a gap, %s, %s\n",
-			e.writes.all(), plural.Of(e.events.Load(), "event"), plural.Of(e.renewals.Load(), "renewal"), plural.Of(e.jumps, "jump"))
-	}
+	fmt.Fprintf(e.cluster.config.Out, "the etcd: %v; %s without a gap, %s, %s\n",
+		e.writes.all(), plural.Of(e.events.Load(), "event"), plural.Of(e.renewals.Load(), "renewal"), plural.Of(e.jumps, "jump"))
 }
 
 // checkCopy checks the etcd of a cluster that a restore or promotion has filled. If "complete" is set, the copy must have the
 // present keys with their revisions.
 func (e *etcdRun) checkCopy(ctx context.Context, other *cluster, complete bool) error {
-	if e == nil {
-		return nil
-	}
 	before := e.checker.Highest()
 	revision, got, err := other.listEtcd(ctx)
 	if err != nil {
@@ -201,9 +175,6 @@ func (c *cluster) listEtcd(ctx context.Context) (revision int64, keys []verdict.
 // restoreEtcd returns the etcd to a recent backup while its clients run, and half of the time kills a process meanwhile. The
 // clients of the other protocols must not notice the restore.
 func restoreEtcd(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
-	if c.etcd == nil {
-		return "restored nothing, because there is no etcd", nil
-	}
 	said, dir := "restored the etcd", filepath.Join(c.dir, fmt.Sprint("etcd-backup-", c.round))
 	if _, err := c.miructl(ctx, c.router, "backup", "create", "--cut=require", dir); err != nil {
 		return said, err

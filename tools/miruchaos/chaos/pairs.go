@@ -45,7 +45,6 @@ func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outco
 	}
 	defer os.RemoveAll(dir)
 	site := &pairSite{planner: launch.Planner{BinDir: config.BinDir}, logDir: filepath.Join(dir, "logs"), stepsClocks: c.StepsClocks()}
-	site.etcd = offersEtcd(ctx, config.BinDir)
 	if err := os.Mkdir(site.logDir, 0o700); err != nil {
 		return pairs.Outcome{}, err
 	}
@@ -67,7 +66,6 @@ func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outco
 
 // pairSite implements pairs.Site.
 type pairSite struct {
-	etcd        bool // the routers have etcd's API
 	planner     launch.Planner
 	logDir      string
 	stepsClocks bool
@@ -90,10 +88,7 @@ func (s *pairSite) NewDrivers(dirs []string) (drivers []pairs.Machine, _ error) 
 }
 
 func (s *pairSite) NewRouter(dir string, driverAddrs []string) (pairs.Machine, error) {
-	router := launch.Daemon{RedisAddr: "off", HTTPAddr: "off", PD: strings.Join(driverAddrs, ",")}
-	if s.etcd {
-		router.EtcdAddr = s.planner.NewAddr()
-	}
+	router := launch.Daemon{RedisAddr: "off", HTTPAddr: "off", EtcdAddr: s.planner.NewAddr(), PD: strings.Join(driverAddrs, ",")}
 	m := s.newMachine(dir, s.planner.Router(router))
 	return m, s.planner.Err
 }

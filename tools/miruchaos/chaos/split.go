@@ -63,7 +63,7 @@ func (c *cluster) beginSplit(ctx context.Context, pd *pdclient.Client, r *rand.R
 			widest = route
 		}
 	}
-	_, err = pd.Placement().SplitShard(ctx, &pdpb.SplitShardRequest{Shard: widest.Shard, Confirmed: true})
+	_, err = pd.Placement().SplitShard(ctx, &pdpb.SplitShardRequest{Shard: widest.Shard})
 	return widest.Shard, err
 }
 

@@ -48,12 +48,7 @@ func (c *Cluster) playground(ctx context.Context, binDir string, flags []string)
 		c.Processes = ready.Processes()
 		c.endpoints = ready.Endpoints
 		c.pds = ready.PDs()
-		// Turn automatic splits off. Ignore a refusal, which comes from an older release that has neither splits nor
-		// this setting.
-		if err := c.Set(ctx, "split.auto", "off"); !pdclient.Refused(err) {
-			return err
-		}
-		return nil
+		return c.Set(ctx, "split.auto", "off")
 	})
 }
 

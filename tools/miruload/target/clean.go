@@ -70,24 +70,18 @@ func (s stream) Delete(ctx context.Context, keys []string) (deleted int, err err
 }
 
 func (u unary) Keys(ctx context.Context, prefix, cursor string) (keys []string, next string, err error) {
-	_, err = u.scans.run(u, func(withTypes bool) (int, error) {
-		keys = nil
-		request := &kvpb.ScanRequest{
-			Start: []byte(max(prefix, cursor)), End: prefixEnd(prefix), Limit: keysPerPage, KeysOnly: true, WithTypes: withTypes, Loose: true,
+	request := &kvpb.ScanRequest{Start: []byte(max(prefix, cursor)), End: prefixEnd(prefix), Limit: keysPerPage, KeysOnly: true, WithTypes: true, Loose: true}
+	answers, err := u.kv.Scan(ctx, request)
+	for err == nil {
+		var page *kvpb.ScanResponse
+		page, err = answers.Recv()
+		for _, record := range page.GetRecords() {
+			keys = append(keys, string(record.Key))
 		}
-		answers, err := u.kv.Scan(ctx, request)
-		for err == nil {
-			var page *kvpb.ScanResponse
-			page, err = answers.Recv()
-			for _, record := range page.GetRecords() {
-				keys = append(keys, string(record.Key))
-			}
-		}
-		if errors.Is(err, io.EOF) {
-			err = nil
-		}
-		return len(keys), err
-	})
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
 	return keys, behind(keys), err
 }
 

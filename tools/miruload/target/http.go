@@ -24,7 +24,6 @@ type httpKV struct {
 	batchURL  string
 	end       string // where scans end
 	namespace string
-	scans     *scanMode
 	// authorization is the value of the Authorization header, or empty.
 	authorization string
 }
@@ -43,7 +42,7 @@ func openHTTP(ctx context.Context, o Options) (KV, error) {
 			MaxIdleConns: o.Callers, MaxIdleConnsPerHost: max(o.Callers, 1), IdleConnTimeout: time.Minute,
 			DisableCompression: true, TLSClientConfig: o.TLS,
 		}},
-		kv: base + "/v1/kv/", scanURL: base + "/v1/scan", scans: new(scanMode), authorization: o.Login.Header(),
+		kv: base + "/v1/kv/", scanURL: base + "/v1/scan", authorization: o.Login.Header(),
 		batchURL: base + "/v1/batch", end: string(prefixEnd(o.Prefix)), namespace: o.Namespace,
 	}
 	if _, _, err := h.Get(ctx, o.probeKey()); err != nil {
@@ -82,19 +81,12 @@ func (h httpKV) Put(ctx context.Context, key, value []byte) error {
 	return err
 }
 
-func (h httpKV) Scan(ctx context.Context, start []byte, limit int) (int, error) {
-	return h.scans.run(h, func(withTypes bool) (int, error) { return h.scan(ctx, start, limit, withTypes) })
-}
-
-// scan runs one scan over HTTP, and counts the records. It asks for NDJSON, which has one line per record.
-func (h httpKV) scan(ctx context.Context, start []byte, limit int, withTypes bool) (records int, err error) {
+func (h httpKV) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
 	ask := url.Values{"start": {string(start)}, "limit": {strconv.Itoa(limit)}}
 	if h.end != "" {
 		ask.Set("end", h.end)
 	}
-	if withTypes {
-		ask.Set("with_types", "true")
-	}
+	ask.Set("with_types", "true")
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, h.scanURL+"?"+ask.Encode(), nil)
 	if err != nil {
 		return 0, err
@@ -191,19 +183,17 @@ func (h httpKV) Explain(err error) Failure {
 	}
 	var said struct {
 		Error struct {
-			Kind      string `json:"kind"`
-			Reason    string `json:"reason"`
-			WrongType bool   `json:"wrong_type"`
+			Kind   string `json:"kind"`
+			Reason string `json:"reason"`
 		} `json:"error"`
 	}
 	if json.Unmarshal(f.body, &said) != nil || said.Error.Kind == "" {
 		return Failure{Reason: fmt.Sprintf("unknown status %d", f.status)}
 	}
 	return Failure{
-		Refused:   said.Error.Kind == kvpb.Kind_KIND_REFUSED.Word(),
-		Reason:    said.Error.Kind + " " + said.Error.Reason,
-		WrongType: said.Error.WrongType,
-		Denied:    denied(err),
+		Refused: said.Error.Kind == kvpb.Kind_KIND_REFUSED.Word(),
+		Reason:  said.Error.Kind + " " + said.Error.Reason,
+		Denied:  denied(err),
 	}
 }
 

@@ -21,8 +21,6 @@ type fakeHTTP struct {
 	rows   map[string]string
 	refuse string // the kind and reason of the answer to every put, if set
 	status int
-	// collection says that every scan meets one. Otherwise the router plays release 0.2.
-	collection bool
 }
 
 func (d *fakeHTTP) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -54,9 +52,9 @@ func (d *fakeHTTP) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (d *fakeHTTP) scan(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Query().Has("with_types") != d.collection {
+	if !r.URL.Query().Has("with_types") { // as if every range held a collection
 		w.WriteHeader(http.StatusBadRequest)
-		fmt.Fprintf(w, `{"error": {"kind": "refused", "reason": "INVALID_ARGUMENT", "wrong_type": %t}}`, d.collection)
+		fmt.Fprint(w, `{"error": {"kind": "refused", "reason": "INVALID_ARGUMENT", "wrong_type": true}}`)
 		return
 	}
 	var limit int
@@ -78,10 +76,6 @@ func TestTheHTTPTarget(t *testing.T) {
 	addr := strings.TrimPrefix(server.URL, "http://")
 	kv := open(t, "miruvor-http", target.Options{Endpoints: []string{addr}, Callers: 1})
 	readsBack(t, kv)
-	scans(t, kv)
-	d.mu.Lock()
-	d.collection = true
-	d.mu.Unlock()
 	scans(t, kv)
 	for answer, want := range map[string]target.Failure{
 		"refused TOO_LARGE":       {Refused: true, Reason: "refused TOO_LARGE"},

@@ -12,7 +12,6 @@ import (
 // stream is a KV that uses Miruvor's Go client, which batches concurrent calls into shared messages.
 type stream struct {
 	client *client.Client
-	scans  *scanMode
 	end    []byte // where scans end
 }
 
@@ -30,7 +29,7 @@ func openStream(ctx context.Context, o Options) (KV, error) {
 			return nil, err
 		}
 	}
-	return stream{client: c, scans: new(scanMode), end: prefixEnd(o.Prefix)}, nil
+	return stream{client: c, end: prefixEnd(o.Prefix)}, nil
 }
 
 func (s stream) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
@@ -43,16 +42,14 @@ func (s stream) Put(ctx context.Context, key, value []byte) error {
 	return err
 }
 
-func (s stream) Scan(ctx context.Context, start []byte, limit int) (int, error) {
-	return s.scans.run(s, func(withTypes bool) (records int, _ error) {
-		for _, err := range s.client.Scan(ctx, client.Range{Start: start, End: s.end, Limit: uint64(limit), WithTypes: withTypes}) {
-			if err != nil {
-				return records, err
-			}
-			records++
+func (s stream) Scan(ctx context.Context, start []byte, limit int) (records int, _ error) {
+	for _, err := range s.client.Scan(ctx, client.Range{Start: start, End: s.end, Limit: uint64(limit), WithTypes: true}) {
+		if err != nil {
+			return records, err
 		}
-		return records, nil
-	})
+		records++
+	}
+	return records, nil
 }
 
 func (s stream) Explain(err error) Failure {
@@ -60,11 +57,11 @@ func (s stream) Explain(err error) Failure {
 	if !errors.As(err, &e) {
 		return Failure{Reason: "unknown: " + err.Error()}
 	}
-	return failure(e.Kind, e.Reason, e.WrongType)
+	return failure(e.Kind, e.Reason)
 }
 
-func failure(k kvpb.Kind, r kvpb.Reason, wrongType bool) Failure {
-	return Failure{Refused: k == kvpb.Kind_KIND_REFUSED, Reason: k.Word() + " " + kvpb.RowOf(r).Name(), WrongType: wrongType, Denied: deniedReason(r)}
+func failure(k kvpb.Kind, r kvpb.Reason) Failure {
+	return Failure{Refused: k == kvpb.Kind_KIND_REFUSED, Reason: k.Word() + " " + kvpb.RowOf(r).Name(), Denied: deniedReason(r)}
 }
 
 func (s stream) Close() error { return s.client.Close() }

@@ -33,8 +33,6 @@ type Failure struct {
 	// Refused is true if the operation certainly had no effect, and false if its outcome is unknown.
 	Refused bool
 	Reason  string // the error's kind and reason, such as "refused NOT_LEADER"
-	// WrongType means that the operation has failed because a key holds a collection.
-	WrongType bool
 	// Denied means that the credentials are wrong or lack a permission, so a retry cannot help.
 	Denied bool
 }

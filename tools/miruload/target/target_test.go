@@ -37,8 +37,6 @@ func TestTheMiruvorTargetReadsItsWrites(t *testing.T) {
 				kv := open(t, name, target.Options{Endpoints: []string{r.Addr}, Callers: 1})
 				readsBack(t, kv)
 				scans(t, kv)
-				r.AddCollection()
-				scans(t, kv)
 
 				r.Refuse(kvpb.Reason_REASON_TOO_LARGE)
 				explains(t, kv, target.Failure{Refused: true, Reason: "refused TOO_LARGE"})

@@ -22,10 +22,9 @@ import (
 // unary is a KV that makes one unary gRPC call to Miruvor for each operation, as a generated client in any
 // language does.
 type unary struct {
-	conn  *grpc.ClientConn
-	kv    kvpb.KVClient
-	scans *scanMode
-	end   []byte // where scans end
+	conn *grpc.ClientConn
+	kv   kvpb.KVClient
+	end  []byte // where scans end
 }
 
 func openUnary(ctx context.Context, o Options) (KV, error) {
@@ -45,7 +44,7 @@ func openUnary(ctx context.Context, o Options) (KV, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := unary{conn: conn, kv: kvpb.NewKVClient(conn), scans: new(scanMode), end: prefixEnd(o.Prefix)}
+	u := unary{conn: conn, kv: kvpb.NewKVClient(conn), end: prefixEnd(o.Prefix)}
 	if o.Namespace != "" {
 		u.kv = kvpb.NewKVClient(inNamespace{conn, o.Namespace})
 	}
@@ -56,8 +55,7 @@ func openUnary(ctx context.Context, o Options) (KV, error) {
 	return u, nil
 }
 
-// inNamespace sends the calls of a connection to a namespace. It uses the service PlainKV, so that an old router
-// refuses them instead of using the root.
+// inNamespace sends the calls of a connection to a namespace. It uses the service PlainKV, as the clients do.
 type inNamespace struct {
 	conn *grpc.ClientConn
 	name string
@@ -83,12 +81,8 @@ func (u unary) Put(ctx context.Context, key, value []byte) error {
 	return err
 }
 
-func (u unary) Scan(ctx context.Context, start []byte, limit int) (int, error) {
-	return u.scans.run(u, func(withTypes bool) (int, error) { return u.scan(ctx, start, limit, withTypes) })
-}
-
-func (u unary) scan(ctx context.Context, start []byte, limit int, withTypes bool) (records int, err error) {
-	answers, err := u.kv.Scan(ctx, &kvpb.ScanRequest{Start: start, End: u.end, Limit: uint64(limit), WithTypes: withTypes})
+func (u unary) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
+	answers, err := u.kv.Scan(ctx, &kvpb.ScanRequest{Start: start, End: u.end, Limit: uint64(limit), WithTypes: true})
 	if err != nil {
 		return 0, err
 	}
@@ -106,7 +100,7 @@ func (u unary) scan(ctx context.Context, start []byte, limit int, withTypes bool
 
 func (u unary) Explain(err error) Failure {
 	if d := kvpb.DetailOf(err); d != nil {
-		return failure(d.Kind, d.Reason, d.WrongType)
+		return failure(d.Kind, d.Reason)
 	}
 	return Failure{Reason: "unknown " + status.Code(err).String()}
 }

@@ -29,9 +29,6 @@ type Router struct {
 	mu     sync.Mutex
 	rows   map[string][]byte
 	refuse kvpb.Reason // if set, every put is refused with this reason
-	// If "collection" is true, the fake pretends that every scanned range holds a collection, so a scan fails without
-	// the option with_types. If it is false, the fake imitates release 0.2, which rejects that option.
-	collection bool
 }
 
 // latency delays each answer. Without it, virtual time would not advance during a load.
@@ -61,14 +58,6 @@ func (r *Router) Refuse(reason kvpb.Reason) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.refuse = reason
-}
-
-// AddCollection makes the fake pretend that it holds a collection. Later scans then fail unless they set the option
-// with_types.
-func (r *Router) AddCollection() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.collection = true
 }
 
 // Keys returns the number of keys that the router holds.
@@ -112,15 +101,12 @@ func (r *Router) BatchWrite(_ context.Context, q *kvpb.BatchWriteRequest) (*kvpb
 	return done, nil
 }
 
-// Scan sends up to q.Limit keys in a single response, in order.
+// Scan sends up to q.Limit keys in a single response, in order. It pretends that every range holds a collection.
 func (r *Router) Scan(q *kvpb.ScanRequest, to grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
-	case r.collection && !q.WithTypes:
+	if !q.WithTypes {
 		return kvpb.Error(write.WrongType())
-	case !r.collection && q.WithTypes:
-		return kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "the request has an unknown field")
 	}
 	page := &kvpb.ScanResponse{}
 	for _, key := range slices.Sorted(maps.Keys(r.rows)) {
