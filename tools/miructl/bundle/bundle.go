@@ -12,25 +12,14 @@ import (
 )
 
 const (
-	// newestFormat is the newest version of the file format, both for cluster.json and for the machines' bundles. Only a
-	// plan with the port for etcd's API needs it: an older release would ignore that port.
+	// newestFormat is the version in which cluster.json and the machines' bundles are written. The readers accept every version
+	// from firstFormat on, because the older ones only lack fields.
 	newestFormat = 3
-	// usualFormat is that of all other plans.
-	usualFormat = 2
-	// firstFormat is the file format of release 0.5. A machine's bundle is still written in this format if it needs no
-	// newer feature. Release 0.5 can then install it.
-	firstFormat = 1
+	firstFormat  = 1
 	// maxBundleBytes bounds the size of a machine's bundle after decompression. The limit is generous, because the CA
 	// certificates for S3 can take 300 KiB.
 	maxBundleBytes = 4 << 20
 )
-
-func (p *Plan) format() int {
-	if p.Etcd != "" {
-		return newestFormat
-	}
-	return usualFormat
-}
 
 // Bundle holds the settings and secrets that one machine needs for its installation. The file is JSON compressed with
 // gzip. The checksum and the length in the gzip format reveal a damaged or incomplete copy.

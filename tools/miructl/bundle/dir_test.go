@@ -2,6 +2,8 @@ package bundle_test
 
 import (
 	"bytes"
+	"compress/gzip"
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"maps"
@@ -245,6 +247,20 @@ func TestAnAddedMachineHasAStoreAndARouter(t *testing.T) {
 	}
 	if renewed := must(dir.Renew(authority.Days(30))).Bundles; len(renewed) != 4 {
 		t.Errorf("renewed %d bundles, want 4", len(renewed))
+	}
+}
+
+func TestABundleOfEveryFormatUpToTheNewestIsRead(t *testing.T) {
+	b := bundleOf(newCluster(t, threeHosts, bundle.Options{}), "10.0.0.1")
+	newest := b.Format
+	for b.Format = 1; b.Format <= newest+1; b.Format++ {
+		var file bytes.Buffer
+		zipped := gzip.NewWriter(&file)
+		check(json.NewEncoder(zipped).Encode(b))
+		check(zipped.Close())
+		if _, err := bundle.Read(&file); (err == nil) != (b.Format <= newest) {
+			t.Errorf("format %d: %v", b.Format, err)
+		}
 	}
 }
 

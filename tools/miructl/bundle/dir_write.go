@@ -76,10 +76,7 @@ func (d Dir) write(s State, certs issuer) (Result, error) {
 //  2. Machines with a new address. They are out of service until their bundles are installed.
 //  3. All other machines.
 func (s State) bundles(a Access, certs issuer, handover Handover) (all []Bundle, err error) {
-	common := Bundle{Format: s.Plan.format(), Plan: s.Plan, Revisions: s.Revisions, Stage: s.Rotation.Stage}
-	if len(s.Plan.Departures) == 0 && common.Stage == "" && s.Plan.Etcd == "" {
-		common.Format = firstFormat
-	}
+	common := Bundle{Format: newestFormat, Plan: s.Plan, Revisions: s.Revisions, Stage: s.Rotation.Stage}
 	for _, d := range s.Unfinished {
 		if b := common; d.Kind == Retire {
 			b.Host, b.Retired = d.Host, true
@@ -98,9 +95,6 @@ func (s State) bundles(a Access, certs issuer, handover Handover) (all []Bundle,
 	for _, m := range s.Plan.Machines {
 		b := common
 		b.Host, b.MovedFrom = m.Host, s.movedFrom(m.Host)
-		if m.Mode != "" {
-			b.Format = s.Plan.format()
-		}
 		if s.Backup.RunsOn(m) {
 			b.Backup, b.BackupClient = s.Backup, backupClient
 		}

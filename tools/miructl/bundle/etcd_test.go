@@ -19,15 +19,11 @@ func changeEtcd(dir bundle.Dir, o bundle.EtcdOptions) *bundle.Bundle {
 	return bundleOf(dir, "10.0.0.1")
 }
 
-func TestOnlyAPlanWithEtcdNeedsTheNewestFormat(t *testing.T) {
+func TestAClusterHasNoPortForEtcdUnlessItAsks(t *testing.T) {
 	dir := newCluster(t, threeHosts, bundle.Options{})
 	installed(t, dir, "10.0.0.1").expect(t, config, "!etcd")
-	if b, plan := bundleOf(dir, "10.0.0.1"), contents(string(dir))["/cluster.json"]; b.Format != 1 || !strings.Contains(plan, `"format": 2`) ||
-		strings.Contains(plan, `"etcd"`) {
-		t.Errorf("without the port, the bundle has format %d, and the plan is %s", b.Format, plan)
-	}
-	if b := changeEtcd(dir, k8s); b.Format != 3 || must(dir.State()).Format != 3 {
-		t.Error("a release without the port would accept the files")
+	if plan := contents(string(dir))["/cluster.json"]; strings.Contains(plan, `"etcd"`) {
+		t.Errorf("the plan is %s", plan)
 	}
 }
 

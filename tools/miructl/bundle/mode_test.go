@@ -36,9 +36,6 @@ func TestACombinedMachineStaysSoThroughANewDriverAndAPurge(t *testing.T) {
 	dir := newCluster(t, threeHosts+" 10.0.0.4", bundle.Options{Combined: true})
 	m := installed(t, dir, "10.0.0.4")
 	m.expectMode(t, bundle.Combined, "3276MiB 819MiB")
-	if bundleOf(dir, "10.0.0.4").Format == 1 {
-		t.Error("release 0.5 would accept the bundle, and ignore its mode")
-	}
 	depart(dir, bundle.Retire, "10.0.0.1")
 	must(m.install(bundleOf(dir, "10.0.0.4")))
 	m.expectMode(t, bundle.Combined, "2867MiB 819MiB")

@@ -51,9 +51,7 @@ type Plan struct {
 	// Sentinel mode or in cluster mode. The field is false for clusters that were set up with release 0.5, because
 	// their firewalls may block that port.
 	MasterPort bool `json:"master_port,omitempty"`
-	// RouterZones is true if each router is configured with its machine's zone. The routers of release 0.5 refuse
-	// that setting. So the field is false for clusters that were set up with release 0.5, to keep a downgrade
-	// possible.
+	// RouterZones is true if each router is configured with its machine's zone. The plans of release 0.5 lack it.
 	RouterZones bool `json:"router_zones,omitempty"`
 	// Etcd is the default namespace of the routers' port for etcd's API. It is empty if they have no such port.
 	Etcd string `json:"etcd,omitempty"`

@@ -103,7 +103,7 @@ func (s State) validate() error {
 }
 
 func (d Dir) save(s *State) error {
-	s.Format = s.Plan.format()
+	s.Format = newestFormat
 	return durable.WriteFile(d.stateFile(), jsonOf(s), 0o600)
 }
 

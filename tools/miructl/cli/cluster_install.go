@@ -59,7 +59,6 @@ or after cluster combine or separate.`,
 		},
 	}
 	cmd.Flags().StringVar(&o.Listen, "listen", "", "IP `address` to listen on, as behind NAT (default the bundle's host, or all addresses if that is a name)")
-	cmd.Flags().Bool("join", false, "has no effect: an empty placement driver joins those that run by itself")
 	cmd.Flags().BoolVar(&o.NoStart, "no-start", false, "write the files, but enable and start no service")
 	return cmd
 }
