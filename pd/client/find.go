@@ -56,12 +56,18 @@ func (c *Client) Endpoints() []string { return slices.Clone(c.endpoints) }
 // ErrNoRouter means that only placement drivers have answered, and that they know of no router.
 var ErrNoRouter = errors.New("it lists no router")
 
-// ClusterIDs holds a cluster's ID, and the ID that names the cluster in backups. The two are usually equal. A cluster
-// that may be a clone gets its own backup ID, so that it does not continue the original's backup.
-type ClusterIDs struct{ Cluster, Backup ident.ClusterID }
+// Routers is what FindRouters has found.
+type Routers struct {
+	// Backup is the ID that names the cluster in backups. It usually equals Cluster. A cluster that may be a clone gets its
+	// own, so that it does not continue the original's backup.
+	Cluster, Backup ident.ClusterID
+	// Addrs are the routers to use.
+	Addrs []string
+	// Known describes all routers of the cluster.
+	Known []*pdpb.RouterReport
+}
 
-// FindRouters returns the addresses of the routers that a command-line tool should use. It also returns the cluster's
-// ID, and the ID that the cluster has in backups.
+// FindRouters finds the routers that a command-line tool should use.
 //
 // The first endpoint that answers decides the list:
 //   - If it is a router, the list has only routers that are among the given endpoints.
@@ -69,16 +75,18 @@ type ClusterIDs struct{ Cluster, Backup ident.ClusterID }
 //
 // Routers need a moment to connect to a new leading driver. So if there is no router, FindRouters keeps asking until
 // the context ends.
-func FindRouters(ctx context.Context, endpoints []string, o Options) (ids ClusterIDs, addrs []string, err error) {
+func FindRouters(ctx context.Context, endpoints []string, o Options) (routers Routers, err error) {
 	answered := false
 	err = explore(ctx, endpoints, o, func(found contact) error {
 		answered = true
-		ids = ClusterIDs{ident.ClusterID(found.Cluster), ident.ClusterID(cmp.Or(found.BackupId, found.Cluster))}
-		addrs = found.routers(endpoints)
+		routers = Routers{
+			Cluster: ident.ClusterID(found.Cluster), Backup: ident.ClusterID(cmp.Or(found.BackupId, found.Cluster)),
+			Addrs: found.routers(endpoints), Known: found.Routers,
+		}
 		switch {
-		case len(addrs) > 0:
+		case len(routers.Addrs) > 0:
 			return nil
-		case ids.Cluster == 0: // an answer without the cluster's ID does not come from the leading driver
+		case routers.Cluster == 0: // an answer without the cluster's ID does not come from the leading driver
 			return NotLeader("", "it knows no leader, and so no router")
 		}
 		return ErrNoRouter
@@ -86,7 +94,7 @@ func FindRouters(ctx context.Context, endpoints []string, o Options) (ids Cluste
 	if err != nil && answered && !Answered(err) {
 		err = ErrNoRouter
 	}
-	return ids, addrs, err
+	return routers, err
 }
 
 // contact is an endpoint that has answered, and what it knows of the cluster.

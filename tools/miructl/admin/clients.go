@@ -64,7 +64,7 @@ func (c *routerClients) call(do func() error) error {
 	}
 	err := do()
 	switch status.Code(err) {
-	case codes.Unauthenticated, codes.PermissionDenied, codes.Unimplemented:
+	case codes.Unauthenticated, codes.PermissionDenied:
 		c.hidden = true
 	case codes.Unavailable, codes.DeadlineExceeded:
 		c.Close()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
@@ -42,6 +43,8 @@ type Cluster struct {
 	// Warnings, if set, receives the log of the client that talks to the routers. The log tells the user when the
 	// client is waiting for an outage to end.
 	Warnings io.Writer
+	// Requires says which older clusters the command refuses.
+	Requires Requirement
 
 	// found is set once the placement drivers are discovered.
 	found bool
@@ -51,8 +54,9 @@ type Cluster struct {
 	// cluster is the ID of the first cluster that answered. The command refuses the servers of any other cluster,
 	// such as a placement driver that has started again with an empty directory.
 	cluster atomic.Uint64
-	// level is the feature level of the last answer, or zero.
-	level atomic.Uint64
+	// statusChecked is set once a placement driver's answer has passed the check of Requires. statusAwaited is set once a
+	// search for routers has waited for that answer.
+	statusChecked, statusAwaited atomic.Bool
 }
 
 // AskPD calls fn with a client of the placement drivers.
@@ -87,6 +91,18 @@ func (c *Cluster) FindTimeout() time.Duration { return max(3*time.Second, c.Time
 
 // FindPD opens a client of the placement drivers.
 func (c *Cluster) FindPD(ctx context.Context) (*pdclient.Client, error) {
+	pd, err := c.discoverPD(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.checkStatus(ctx, pd); err != nil {
+		pd.Close()
+		return nil, err
+	}
+	return pd, nil
+}
+
+func (c *Cluster) discoverPD(ctx context.Context) (*pdclient.Client, error) {
 	user, err := c.Credentials()
 	if err != nil {
 		return nil, err
@@ -179,25 +195,28 @@ func (c *Cluster) FindRouters(ctx context.Context) (ident.ClusterID, []string, e
 	if err != nil {
 		return 0, nil, err
 	}
-	find := func() (pdclient.ClusterIDs, []string, error) {
+	find := func() (pdclient.Routers, error) {
 		ctx, cancel := context.WithTimeout(ctx, min(c.FindTimeout(), c.Timeout))
 		defer cancel()
 		return pdclient.FindRouters(ctx, c.Endpoints, pdclient.Options{Cluster: c.clusterID(), Credentials: credentials, Dial: c.Dial})
 	}
 	began := time.Now()
-	ids, routers, err := find()
+	found, err := find()
 	for ctx.Err() == nil && c.expectsRouters(ctx, err, time.Since(began)) {
-		ids, routers, err = find()
+		found, err = find()
 	}
 	// A takeover ends as soon as all stores have reported to the new placement driver. The routers may need a moment
 	// longer to notice that the old driver is gone, so search once more.
 	if ctx.Err() == nil && errors.Is(err, pdclient.ErrNoRouter) {
-		ids, routers, err = find()
+		found, err = find()
 	}
 	switch {
 	case err == nil:
-		c.cluster.CompareAndSwap(0, uint64(ids.Cluster))
-		return ids.Backup, routers, nil
+		c.cluster.CompareAndSwap(0, uint64(found.Cluster))
+		if err := c.checkBeforeKeys(ctx, found.Known); err != nil {
+			return 0, nil, err
+		}
+		return found.Backup, found.Addrs, nil
 	case errors.Is(err, pdclient.ErrNoRouter):
 		return 0, nil, exit.Unreachable(errors.New("the cluster knows no router: start one with miruvor-router --pd HOST:PORT"))
 	case pdclient.Answered(err):
@@ -235,7 +254,7 @@ func (c *Cluster) expectsRouters(ctx context.Context, failure error, waited time
 
 // Explain adds a remedy to a connection error.
 func (c *Cluster) Explain(err error) error {
-	if pdclient.Refused(err) || errors.Is(err, context.Canceled) {
+	if pdclient.Refused(err) || errors.Is(err, context.Canceled) || errors.Is(err, level.ErrBelowFloor) {
 		return err
 	}
 	if pdclient.TakingOver(err) {

@@ -9,7 +9,7 @@
 //	how a change of users or roles is sent             access.go
 //	looking up and adding namespaces                   namespaces.go
 //	the epochs of gates; when a run is superseded      claim.go
-//	the question for the feature level                 level.go
+//	the refusal of older clusters                      floor.go
 //	how a long command observes the other clients      clients.go
 //	raising the versions of all shards                 versions.go
 //	which settings need a confirmation                 settings.go

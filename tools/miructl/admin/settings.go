@@ -13,8 +13,6 @@ func RiskOf(req *pdpb.SetConfigRequest) (consequence, words string) {
 	switch n, _ := strconv.Atoi(req.Value); {
 	case req.Name == "placement.replicas" && n == 1:
 		return "With one replica, the loss of any store loses its keys.", "keep one replica"
-	case req.Name == "split.auto" && req.Value == "on":
-		return pdpb.SplitConsequence + "\nSplits cannot be undone.", "split automatically"
 	case req.Name == "txn.sync" && req.Value == "off":
 		return pdpb.TxnSyncConsequence, "risk half a transaction"
 	case req.Name == "wal.sync" && (req.Value == "interval" || req.Value == "never"), req.Name == "raft.log" && cmp.Or(req.Value, "memory") == "memory":

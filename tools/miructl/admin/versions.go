@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// HighestVersion returns the highest version of any shard. Like [RaiseVersions], it needs the role admin and level.Spread.
+// HighestVersion returns the highest version of any shard. Like [RaiseVersions], it needs the role admin.
 func HighestVersion(ctx context.Context, kv *client.Client) (uint64, error) {
 	all, err := kv.SetGate(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: ungatedPrefix()}})
 	return all.GetVersion(), err

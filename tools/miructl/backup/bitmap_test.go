@@ -1,14 +1,10 @@
 package backup
 
 import (
-	"context"
-	"errors"
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/router/client"
-	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
 func loadBitmap(t *testing.T, into *client.Client) {
@@ -34,24 +30,19 @@ func TestAStandbyChangesABitmapInPlace(t *testing.T) {
 		x.do(commands...)
 		d, traffic := x.step(x.source), x.countTraffic()
 		x.must(s.advance(t.Context()))
-		if traffic.Load() > 5000 || d.Format != deltaFormatWithBitmaps {
+		if traffic.Load() > 5000 || d.Format != deltaFormat {
 			t.Errorf("%v took %d bytes, in a delta of format %d", commands, traffic.Load(), d.Format)
 		}
 		x.mustHold(d)
 	}
 }
 
-func TestABackupWithABitmapNeedsItsFormatAndLevel(t *testing.T) {
+func TestABackupWithABitmapNeedsItsFormat(t *testing.T) {
 	from, to := newTroubled(t), newTroubled(t)
 	loadBitmap(t, from.cluster.Client)
 	b := from.backUp(Options{})
 	if b.Format != formatWithBitmaps {
 		t.Errorf("the backup has format %d", b.Format)
-	}
-	lacks := func(_ context.Context, needed level.Level) bool { return needed >= level.Bitmaps }
-	_, err := Restore(t.Context(), to, b.In(b.at), RestoreOptions{LacksLevel: lacks}, new(bulk.Progress))
-	if !errors.Is(err, ErrLowLevel) || !strings.Contains(err.Error(), `"bitmap"`) {
-		t.Errorf("below the level: %v", err)
 	}
 	to.expectRestored(b, RestoreOptions{}, Restored{Written: 1})
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
@@ -168,7 +169,7 @@ func TestTheFilesOfDeltasAreReadConcurrentlyAndOnce(t *testing.T) {
 					return err
 				}
 				defer p.Close()
-				return p.verify(t.Context(), new(bulk.Progress), new(levelNeeds).note)
+				return p.verify(t.Context(), new(bulk.Progress), func(*kvpb.Record) {})
 			},
 		} {
 			began := time.Now()

@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -33,8 +31,6 @@ type troubled struct {
 	dumped func(key string, p client.Piece) error
 	// loading stands around each load.
 	loading func(key string, p client.Piece, load func() (client.Write, error)) (client.Write, error)
-	// released makes it a cluster of release 0.3, which has neither pieces in scans nor batches of loads.
-	released bool
 	// singles counts the dumps and loads of one key.
 	singles atomic.Int64
 }
@@ -52,9 +48,6 @@ func (*troubled) ReleaseCut(context.Context, []byte) error { return nil }
 
 func (c *troubled) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error] {
 	r.Cut = nil
-	if c.released && r.WithPieces {
-		r.WithTypes, r.WithPieces = true, false
-	}
 	return c.Sink.Scan(ctx, r)
 }
 
@@ -86,9 +79,6 @@ func (c *troubled) Load(ctx context.Context, key []byte, p client.Piece, options
 }
 
 func (c *troubled) BatchLoad(ctx context.Context, loads ...client.LoadOp) ([]client.Outcome, error) {
-	if c.released {
-		return nil, refusalFor(kvpb.Reason_REASON_UNIMPLEMENTED)
-	}
 	if c.loading == nil {
 		return c.Sink.BatchLoad(ctx, loads...)
 	}
@@ -97,13 +87,6 @@ func (c *troubled) BatchLoad(ctx context.Context, loads ...client.LoadOp) ([]cli
 		outcomes[i].Write, outcomes[i].Err = c.Load(ctx, l.Key, l.Piece, l.Options...)
 	}
 	return outcomes, nil
-}
-
-func (c *troubled) BatchDump(ctx context.Context, keys [][]byte) ([]client.Answer, error) {
-	if c.released {
-		return c.BatchGet(ctx, keys, client.OmitValue()), nil
-	}
-	return c.Sink.BatchDump(ctx, keys)
 }
 
 func (c *troubled) do(args ...any) {
@@ -233,22 +216,13 @@ func TestSmallCollectionsTakeNoCallOfTheirOwn(t *testing.T) {
 		from.do("expire", fmt.Sprint("l", i), 3600)
 		from.do("set", fmt.Sprint("s", i), i)
 	}
-	var files [][]File
-	for _, released := range []bool{false, true} {
-		to := newTroubled(t)
-		from.released, to.released = released, released
-		b := from.backUp(Options{})
-		files = append(files, b.Files)
-		to.expectRestored(b, RestoreOptions{}, Restored{Written: keys})
-		to.expectRestored(b, RestoreOptions{Merge: true}, Restored{Existing: keys})
-		to.expectRestored(b, RestoreOptions{Merge: true, DryRun: true}, Restored{Existing: keys})
-		to.expectSameAs(from)
-		if dumps, others := from.singles.Load(), to.singles.Load(); !released && (dumps > 0 || others > 0) {
-			t.Errorf("the backup made %d calls for single keys, and the restores %d", dumps, others)
-		}
-	}
-	if !slices.Equal(files[0], files[1]) {
-		t.Errorf("the parts depend on how they were read: %+v", files)
+	b, to := from.backUp(Options{}), newTroubled(t)
+	to.expectRestored(b, RestoreOptions{}, Restored{Written: keys})
+	to.expectRestored(b, RestoreOptions{Merge: true}, Restored{Existing: keys})
+	to.expectRestored(b, RestoreOptions{Merge: true, DryRun: true}, Restored{Existing: keys})
+	to.expectSameAs(from)
+	if dumps, others := from.singles.Load(), to.singles.Load(); dumps > 0 || others > 0 {
+		t.Errorf("the backup made %d calls for single keys, and the restores %d", dumps, others)
 	}
 }
 
@@ -358,25 +332,7 @@ func TestAWriteBetweenTwoPiecesEndsARestore(t *testing.T) {
 	}
 }
 
-// oldCluster is below the level of collections.
-type oldCluster struct{ *sink }
-
-func (oldCluster) Dump(context.Context, []byte, client.Source) iter.Seq2[client.Piece, error] {
-	return func(yield func(client.Piece, error) bool) {
-		yield(client.Piece{}, refusalFor(kvpb.Reason_REASON_UNIMPLEMENTED))
-	}
-}
-
-func TestAnOldClusterRefusesCollectionsBeforeAnyEffect(t *testing.T) {
-	b, to := filled(t).backUp(Options{}), oldCluster{holding()}
-	o := RestoreOptions{Checked: func(context.Context) error { return errors.New("the settings were applied") }}
-	o.LacksLevel = func(context.Context, level.Level) bool { return true }
-	if _, err := Restore(t.Context(), to, b.In(b.at), o, new(bulk.Progress)); !strings.Contains(fmt.Sprint(err), "feature level 7") || to.puts > 0 {
-		t.Errorf("%d puts, %v", to.puts, err)
-	}
-}
-
-func TestStringsOnlyBringsABackupIntoAnOldCluster(t *testing.T) {
+func TestStringsOnlyLeavesOutTheCollections(t *testing.T) {
 	const texts, collections = 2, filledKeys - 2
 	from, warning := filled(t), ""
 	whole := from.backUp(Options{})
@@ -390,7 +346,7 @@ func TestStringsOnlyBringsABackupIntoAnOldCluster(t *testing.T) {
 		options RestoreOptions
 		leftOut int64
 	}{{only, RestoreOptions{}, 0}, {whole, RestoreOptions{StringsOnly: true, Existing: Fail}, collections}} {
-		to := oldCluster{holding()}
+		to := holding()
 		got, err := Restore(t.Context(), to, c.from.In(c.from.at), c.options, new(bulk.Progress))
 		if err != nil || got != (Restored{Written: texts, LeftOut: c.leftOut}) || len(to.held) != texts {
 			t.Errorf("%+v: %+v, %v", c.options, got, err)

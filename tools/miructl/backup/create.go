@@ -41,8 +41,7 @@ type Options struct {
 	Attachments Attachments
 	// Cut says whether the backup is read from a cut.
 	Cut CutOptions
-	// StringsOnly leaves out the collections, so that a release that does not support collections can restore the
-	// backup.
+	// StringsOnly leaves out the collections.
 	StringsOnly bool
 	// Excluded names the namespaces whose keys are left out.
 	Excluded Excluded

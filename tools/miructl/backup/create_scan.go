@@ -11,7 +11,6 @@ import (
 	"github.com/cenkalti/backoff/v7"
 	"golang.org/x/time/rate"
 
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
@@ -49,9 +48,7 @@ func (c *creation) scan(ctx context.Context, from Source, r client.Range) error 
 			return err
 		}
 		stuck := time.Since(since) > c.options.Patience
-		// Retry UNIMPLEMENTED too. During an upgrade, an old router that cannot scan a cut may answer while the
-		// new routers restart.
-		temporary := bulk.Retryable(err) || (r.Cut != nil && hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED))
+		temporary := bulk.Retryable(err)
 		// If reading the cut keeps failing, a store that holds part of it may be down. Report the cut as lost, so that
 		// the backup can start over with a new cut that does not need this store.
 		if stuck && r.Cut != nil && temporary {

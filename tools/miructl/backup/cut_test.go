@@ -74,7 +74,7 @@ func refusalFor(reason kvpb.Reason) error {
 }
 
 func TestABackupIsOfOneCutOrSaysThatItIsNot(t *testing.T) {
-	gone, old := refusalFor(kvpb.Reason_REASON_CUT_LOST), refusalFor(kvpb.Reason_REASON_UNIMPLEMENTED)
+	gone, down := refusalFor(kvpb.Reason_REASON_CUT_LOST), refusalFor(kvpb.Reason_REASON_NO_QUORUM)
 	const over, scan = "starts over", "will not be of one moment"
 	for name, c := range map[string]struct {
 		from     cutSource
@@ -83,15 +83,14 @@ func TestABackupIsOfOneCutOrSaysThatItIsNot(t *testing.T) {
 		cut      int64 // whose time it records; 0: none
 		warnings []string
 	}{
-		"a cut":                        {cutSource{}, true, 100, 1, nil},
-		"an old cluster":               {cutSource{refusal: old}, false, 1000, 0, []string{scan}},
-		"an old cluster, cut required": {cutSource{refusal: old}, true, 0, 0, nil},
-		"a wrong password":             {cutSource{refusal: refusalFor(kvpb.Reason_REASON_UNAUTHENTICATED)}, false, 0, 0, nil},
-		"two lost cuts":                {cutSource{lose: 2, loss: gone}, true, 300, 3, []string{over, over}},
-		"a store that stays down":      {cutSource{lose: 1, loss: refusalFor(kvpb.Reason_REASON_NO_QUORUM)}, true, 200, 2, []string{over}},
-		"only old routers are left":    {cutSource{lose: 1, loss: old}, false, 200, 2, []string{over}},
-		"three lost cuts":              {cutSource{lose: 3, loss: gone}, false, 1000, 0, []string{over, over, scan}},
-		"three lost cuts, required":    {cutSource{lose: 3, loss: gone}, true, 0, 0, []string{over, over}},
+		"a cut":                     {cutSource{}, true, 100, 1, nil},
+		"no cut":                    {cutSource{refusal: down}, false, 1000, 0, []string{scan}},
+		"no cut, required":          {cutSource{refusal: down}, true, 0, 0, nil},
+		"a wrong password":          {cutSource{refusal: refusalFor(kvpb.Reason_REASON_UNAUTHENTICATED)}, false, 0, 0, nil},
+		"two lost cuts":             {cutSource{lose: 2, loss: gone}, true, 300, 3, []string{over, over}},
+		"a store that stays down":   {cutSource{lose: 1, loss: down}, true, 200, 2, []string{over}},
+		"three lost cuts":           {cutSource{lose: 3, loss: gone}, false, 1000, 0, []string{over, over, scan}},
+		"three lost cuts, required": {cutSource{lose: 3, loss: gone}, true, 0, 0, []string{over, over}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			to, from := Directory(t.TempDir()), &c.from

@@ -18,13 +18,11 @@ import (
 	"github.com/miruvor/miruvor/shard/delta"
 )
 
-// These are the format versions of an incremental backup. deltaFormatExcluding is used if some namespaces are
-// excluded. It keeps release 0.4 from continuing such a backup. That release would ignore the exclusion, and record
-// changes for namespaces that the full backups lack.
+// A backup process writes deltaFormat, and readers accept every format from firstDeltaFormat on. The formats have one layout:
+// 2 only says that namespaces may be excluded, and 3 that records may be bitmaps.
 const (
-	deltaFormat            = 1
-	deltaFormatExcluding   = 2
-	deltaFormatWithBitmaps = 3
+	firstDeltaFormat = 1
+	deltaFormat      = 3
 )
 
 // Delta is the manifest of one incremental backup, which holds the changes between two cuts.
@@ -120,13 +118,6 @@ var deltaPrefix = regexp.MustCompile(`^delta-\d{9,18}-[a-z2-7]+-[a-z0-9]+\.(json
 // Link returns the directory, number and checksum that identify this incremental backup.
 func (d *Delta) Link() Link { return d.link }
 
-func (d *Delta) lowestFormat() uint32 {
-	if len(d.Excluded) > 0 {
-		return deltaFormatExcluding
-	}
-	return deltaFormat
-}
-
 // encode returns the contents of the manifest file. It also sets d.link, which includes the manifest's checksum.
 func (d *Delta) encode(epoch string) ([]byte, error) {
 	body, err := json.Marshal(d)
@@ -170,9 +161,9 @@ func (d *Delta) parse(text []byte) error {
 	}
 	d.link.SHA256 = file.SHA256
 	err := json.Unmarshal(file.Delta, d)
-	if d.Format < deltaFormat || d.Format > deltaFormatWithBitmaps {
+	if d.Format < firstDeltaFormat || d.Format > deltaFormat {
 		return fmt.Errorf("the delta has format %d, this miructl knows those up to %d: use the release that wrote it, or a newer one",
-			d.Format, deltaFormatWithBitmaps)
+			d.Format, deltaFormat)
 	}
 	if err := errors.Join(err, d.check(), d.Excluded.check()); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -39,8 +39,6 @@ type Applier struct {
 	From Location
 	// Patience is how long one batch is retried. The default is one minute.
 	Patience time.Duration
-	// LacksLevel, if set, is asked before large members are written.
-	LacksLevel LevelCheck
 	// ClockLead is as in [RestoreOptions].
 	ClockLead time.Duration
 	// Checked, if set, is called when Apply has read and verified all that it needs, before its first write to the
@@ -64,7 +62,7 @@ func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) erro
 	if err := d.Verify(ctx); err != nil {
 		return err
 	}
-	o := RestoreOptions{Existing: Overwrite, Patience: a.Patience, LacksLevel: a.LacksLevel, Checked: a.Checked, ClockLead: a.ClockLead}
+	o := RestoreOptions{Existing: Overwrite, Patience: a.Patience, Checked: a.Checked, ClockLead: a.ClockLead}
 	r := &restoration{to: a.To, done: done, options: o.withDefaults()}
 	states := &deltaStates{delta: d, from: a.From, to: r, hasPrevious: a.applied == d.Previous}
 	defer states.edited.close()

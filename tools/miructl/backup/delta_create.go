@@ -147,9 +147,6 @@ func (c *deltaCreation) writeBatch(ctx context.Context) error {
 		}
 		records = records[n:]
 	}
-	if parts.manifest.HasBitmaps {
-		c.delta.Format = deltaFormatWithBitmaps
-	}
 	err := parts.finishParts()
 	c.delta.Batches = append(c.delta.Batches, Batch{Prefix: prefix, Files: parts.manifest.Files})
 	return err

@@ -84,12 +84,7 @@ func (e *inPlaceEdit) apply(ctx context.Context) error {
 	return e.check(ctx)
 }
 
-// rewriteIfRefused handles an error from changing single elements of a collection. In three cases it returns
-// replay.ErrRewrite, so that the whole collection is rewritten instead:
-//   - The ops exceed a limit.
-//   - The ops are invalid for this collection.
-//   - The router runs release 0.4, which does not support them.
-//
+// rewriteIfRefused turns the refusal of ops that exceed a limit, or are invalid for this collection, into replay.ErrRewrite.
 // It returns other errors unchanged.
 func rewriteIfRefused(err error) error {
 	if hasReason(err, kvpb.Reason_REASON_INVALID_ARGUMENT) || hasReason(err, kvpb.Reason_REASON_TOO_LARGE) {
@@ -100,29 +95,12 @@ func rewriteIfRefused(err error) error {
 
 var errEditLost = errors.New("the collection has expired or differs from the primary's, so the next attempt takes it from a base")
 
-// errMaybePruned says that a sorted set has a new version, which need not come from the edit: a shard below
-// level.Pruning that was a primary may still be pruning the set (C36). A dump does not show the shard's level.
-var errMaybePruned = fmt.Errorf("its version keeps changing: %w", errEditLost)
-
-// write applies a batch of ops. The result "uncertain" is true if any attempt had an unknown outcome. The ops of a sorted
-// set are idempotent, so they are repeated when in doubt.
-func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
-	const maxTries = 8
-	for tries := 1; ; tries++ {
-		unknown, err := e.writeOnce(ctx, ops)
-		uncertain = uncertain || unknown
-		if !errors.Is(err, errMaybePruned) || tries == maxTries {
-			return uncertain, err
-		}
-	}
-}
-
-// writeOnce applies a batch of ops at most once.
+// write applies a batch of ops at most once. The result "uncertain" is true if any attempt had an unknown outcome.
 //
 // The request is conditional on the key's version, so a retry cannot apply the ops twice. After an unknown outcome, a
 // retry may find that the version has changed. The cluster has no other writer, so the earlier attempt must have
 // succeeded.
-func (e *inPlaceEdit) writeOnce(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
+func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
 	held, err := e.dump(ctx, 0, 0)
 	if err != nil {
 		return false, err
@@ -136,9 +114,6 @@ func (e *inPlaceEdit) writeOnce(ctx context.Context, ops [][]byte) (uncertain bo
 	}
 	err = e.retry(ctx, func(ctx context.Context) error {
 		applied, err := e.to.Edit(ctx, r)
-		if err == nil && !applied && e.change.Type == collection.SortedSet {
-			return errMaybePruned
-		}
 		if err == nil && !applied && !uncertain {
 			return errEditLost
 		}

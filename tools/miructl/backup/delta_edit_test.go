@@ -89,8 +89,8 @@ func TestAnEditIsAppliedOnceWhateverItsOutcome(t *testing.T) {
 	s := x.process()
 	x.must(x.catchUp(s))
 	unknown := &client.Error{Kind: kvpb.Kind_KIND_UNKNOWN, Reason: kvpb.Reason_REASON_DEADLINE_PASSED}
-	olderRouter := &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_INVALID_ARGUMENT}
-	for _, editor := range []*failingEditor{{failure: unknown, applies: true}, {failure: unknown}, {failure: olderRouter}} {
+	invalid := &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_INVALID_ARGUMENT}
+	for _, editor := range []*failingEditor{{failure: unknown, applies: true}, {failure: unknown}, {failure: invalid}} {
 		x.do(push, words("LPOP", "list", 2000))
 		d := x.step(x.source)
 		d.Batches = append(d.Batches, d.Batches...)
@@ -100,25 +100,7 @@ func TestAnEditIsAppliedOnceWhateverItsOutcome(t *testing.T) {
 	}
 }
 
-// pruningEditor loses the first edit, and gives the set a new version with the same members instead.
-type pruningEditor struct {
-	Editor
-	pruned bool
-}
-
-func (p *pruningEditor) Edit(ctx context.Context, r *kvpb.StandbyEditRequest) (bool, error) {
-	if p.pruned {
-		return p.Editor.Edit(ctx, r)
-	}
-	touch := &kvpb.StandbyEditRequest{Key: r.Key, Version: r.Version}
-	for _, code := range []collection.Code{collection.ZAdd, collection.ZRem} {
-		touch.Ops = append(touch.Ops, collection.AppendOp(nil, &collection.Op{Code: code, Ints: []int64{0}, Args: [][]byte{nil}}))
-	}
-	p.pruned, _ = p.Editor.Edit(ctx, touch)
-	return false, &client.Error{Kind: kvpb.Kind_KIND_UNKNOWN, Reason: kvpb.Reason_REASON_DEADLINE_PASSED}
-}
-
-func TestAStandbyFollowsLargeMembersAndTrimsDespiteAPrune(t *testing.T) {
+func TestAStandbyFollowsLargeMembersAndTrimsInPlace(t *testing.T) {
 	t.Cleanup(threshold.UseTiny())
 	x, large := newIdlePair(t), strings.Repeat("m", collection.MaxName)
 	x.fill(1100)
@@ -127,10 +109,11 @@ func TestAStandbyFollowsLargeMembersAndTrimsDespiteAPrune(t *testing.T) {
 	x.must(x.catchUp(s))
 	for _, command := range [][]any{{"ZREMRANGEBYRANK", "zset", 10, 500}, {"ZADD", "zset", 7, large}, {"ZREM", "zset", large}} {
 		x.do(command)
-		d, editor := x.step(x.source), &pruningEditor{Editor: s.sink}
+		lost := &client.Error{Kind: kvpb.Kind_KIND_UNKNOWN, Reason: kvpb.Reason_REASON_DEADLINE_PASSED}
+		d, editor := x.step(x.source), &failingEditor{Editor: s.sink, failure: lost, applies: true}
 		x.must((&Applier{To: s.sink, Editor: editor, applied: d.Previous}).Apply(t.Context(), d, new(bulk.Progress)))
 		x.mustHold(d)
-		if !editor.pruned {
+		if editor.calls == 0 {
 			t.Errorf("%s was not applied in place", command[0])
 		}
 	}

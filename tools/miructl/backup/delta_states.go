@@ -39,16 +39,14 @@ type deltaStates struct {
 
 // prepare handles the collections for which the incremental backup has only changes, not the whole value. If the
 // cluster holds the value to which the changes apply, prepare adds the key to s.held. Otherwise it rebuilds the
-// collection from the backup files. It fails if the cluster cannot hold the delta's members.
+// collection from the backup files.
 func (s *deltaStates) prepare(ctx context.Context) error {
 	unknown := map[string]bool{}
 	var edits []*kvpb.Record
-	var needs levelNeeds
 	for r, err := range s.delta.records(ctx) {
 		if err != nil {
 			return err
 		}
-		needs.note(r)
 		if r.Edit == nil || s.to.hasExpired(r) {
 			continue
 		}
@@ -56,9 +54,6 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 		if s.hasPrevious {
 			edits = append(edits, &kvpb.Record{Key: r.Key})
 		}
-	}
-	if err := s.to.checkLargeNames(ctx, needs); err != nil {
-		return err
 	}
 	s.held = map[string]bool{}
 	for batch := range slices.Chunk(edits, batchRecords) {

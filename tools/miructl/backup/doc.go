@@ -45,7 +45,6 @@
 //	what is uploaded at once                   uploads.go
 //	the load on stores; yielding to clients    package bulk
 //	its retries, and keys that exist already   restore_write.go, restore_compare.go
-//	the feature level that it needs            restore_level.go
 //	what it knows before it changes anything   restore_census.go
 //	its writes to a namespace that it replaces restore_gated.go
 //	the records of an import in its place      restore_records.go

@@ -81,13 +81,11 @@ func TestOtherExcludedNamespacesBeginANewChainThatAStandbyLoads(t *testing.T) {
 		}
 		return first
 	}
-	if first := follow(Excluded{"cache"}, otherKeys); first.Format != deltaFormatExcluding {
-		t.Errorf("a follower of an older release would go on from a delta of format %d", first.Format)
-	}
+	follow(Excluded{"cache"}, otherKeys)
 	if first := follow(Excluded{"cache"}, otherKeys); first.BrokenBy != "" {
 		t.Errorf("the same namespaces have ended the chain: %s", first.BrokenBy)
 	}
-	if first := follow(nil, keysOfCache, otherKeys); !strings.Contains(first.BrokenBy, "--exclude-namespace") || first.Format != deltaFormat {
+	if first := follow(nil, keysOfCache, otherKeys); !strings.Contains(first.BrokenBy, "--exclude-namespace") {
 		t.Errorf("the first delta with all namespaces is %+v", first)
 	}
 	logged = ""

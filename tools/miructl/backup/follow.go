@@ -287,7 +287,7 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 		Cluster: p.options.Cluster, Excluded: p.options.Excluded, Number: 1, Time: cut.Time.UTC(), IntervalMs: p.options.Every.Milliseconds(),
 		BrokenBy: brokenBy, EncryptedFor: p.options.Recipients.fingerprint(), SavesUsers: p.options.Users, at: p.to.Sub(p.epoch),
 	}
-	d.Format, d.UptimeMs = d.lowestFormat(), new(p.clock.uptime().Milliseconds())
+	d.Format, d.UptimeMs = deltaFormat, new(p.clock.uptime().Milliseconds())
 	d.setPositions(cut.Positions)
 	if p.options.AccessRevision != nil {
 		d.AccessRevision = new(p.options.AccessRevision())

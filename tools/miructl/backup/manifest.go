@@ -14,7 +14,7 @@ import (
 )
 
 // These are the format versions of a backup's manifest and data files. A backup gets the lowest version that supports
-// the features that it uses, so that older releases can restore it where possible (B7).
+// the features that it uses, because every reader takes any other version for damage (B7).
 const (
 	formatOfStrings       = 1
 	formatWithCollections = 2

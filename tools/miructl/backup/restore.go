@@ -38,8 +38,7 @@ type RestoreOptions struct {
 	Merge bool
 	// Existing is the policy for keys that the cluster already holds. The default is Skip.
 	Existing Existing
-	// StringsOnly leaves out the collections. It allows a restore into a cluster whose feature level is too low for
-	// collections.
+	// StringsOnly leaves out the collections.
 	StringsOnly bool
 	// Selection says which keys are restored, and under which names. Unless Merge is set, the cluster must have no
 	// keys under the prefixes that the restore writes to. Keys under other prefixes do not matter.
@@ -54,8 +53,6 @@ type RestoreOptions struct {
 	Clients bulk.OpenClients
 	// Patience is how long one batch is retried. The default is one minute.
 	Patience time.Duration
-	// LacksLevel, if set, is asked before collections are written.
-	LacksLevel LevelCheck
 	// ClockLead is how far this machine's clock is known to be ahead of the cluster's time. A key is left out only if it
 	// has expired by both.
 	ClockLead time.Duration
@@ -137,14 +134,12 @@ func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done
 	if o.Existing == Overwrite && !o.Merge {
 		o.Existing = Skip
 	}
-	needs, err := verifyOnce(ctx, from, o, done)
-	if err != nil {
-		return Restored{}, err
+	if o.Census == nil {
+		if err := from.verify(ctx, done, func(*kvpb.Record) {}); err != nil {
+			return Restored{}, err
+		}
 	}
 	r := &restoration{to: to, options: o, done: done}
-	if err := r.checkLevel(ctx, needs); err != nil {
-		return Restored{}, err
-	}
 	if !o.Merge {
 		if err := r.mustBeEmpty(ctx); err != nil {
 			return Restored{}, err
@@ -171,7 +166,7 @@ func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done
 	if err := o.Checked(ctx); err != nil {
 		return Restored{}, err
 	}
-	err = r.batches(ctx, from, r.writeBatch, r.writeLarge)
+	err := r.batches(ctx, from, r.writeBatch, r.writeLarge)
 	return r.counted(), err
 }
 

@@ -26,8 +26,8 @@ type Census struct {
 	// Etcds names the namespaces that have the head of an etcd, also those that are not selected.
 	Etcds []string
 
-	needs    levelNeeds
-	versions versionSums
+	selection Selection
+	versions  versionSums
 	// selectedVersion is the highest of the selected keys.
 	selectedVersion uint64
 }
@@ -36,7 +36,7 @@ type Census struct {
 // which [Census.Matches] will have ended.
 func TakeCensus(ctx context.Context, from Contents, s Selection, horizon time.Time, done *bulk.Progress) (*Census, error) {
 	ctx = beginWork(ctx)
-	c := &Census{needs: levelNeeds{selection: s}, versions: newVersionSums(maphash.MakeSeed(), horizon.Unix())}
+	c := &Census{selection: s, versions: newVersionSums(maphash.MakeSeed(), horizon.Unix())}
 	p, continuous := from.(*Point)
 	var base uint64
 	if continuous {
@@ -53,7 +53,6 @@ func TakeCensus(ctx context.Context, from Contents, s Selection, horizon time.Ti
 }
 
 func (c *Census) note(r *kvpb.Record) error {
-	c.needs.note(r)
 	c.Version = max(c.Version, r.Version)
 	if etcd.IsHead(r.Key) {
 		if _, err := etcd.DecodeHead(r.Value); err == nil {
@@ -61,7 +60,7 @@ func (c *Census) note(r *kvpb.Record) error {
 			c.Etcds = append(c.Etcds, n.Name)
 		}
 	}
-	switch renamed, err := c.needs.selection.apply(&kvpb.Record{Key: r.Key}); {
+	switch renamed, err := c.selection.apply(&kvpb.Record{Key: r.Key}); {
 	case err != nil:
 		return err
 	case renamed == nil:
@@ -121,14 +120,4 @@ func (s versionSums) after(second int64) map[int64]uint64 {
 	sums := maps.Clone(s.byExpiry)
 	maps.DeleteFunc(sums, func(expiry int64, _ uint64) bool { return expiry <= second })
 	return sums
-}
-
-// verifyOnce skips the backup if the options have its census.
-func verifyOnce(ctx context.Context, from Contents, o RestoreOptions, done *bulk.Progress) (levelNeeds, error) {
-	if o.Census != nil {
-		return o.Census.needs, nil
-	}
-	needs := levelNeeds{selection: o.Selection}
-	err := from.verify(ctx, done, needs.note)
-	return needs, err
 }

@@ -82,8 +82,8 @@ func SettingsOf(config *pdpb.GetConfigResponse, cluster *pdpb.ClusterStatusRespo
 	all := Settings{Fixed: adminview.ClusterOf(cluster).Settled}
 	for _, s := range config.Settings {
 		if isFixed(s.Name) {
-			// Skip the settings for durability and lease reads, which are saved in Settings.Fixed. An older miructl
-			// tries to restore everything in Settings.Dynamic, and would fail on these settings.
+			// Skip the settings for durability and lease reads, which are saved in Settings.Fixed. A restore applies
+			// only Settings.Dynamic.
 			continue
 		}
 		value := s.Value

@@ -33,7 +33,7 @@ const (
 	standbyPolls = 10
 	// standbyRetry is the pause before a standby retries after a failure.
 	standbyRetry = time.Second
-	// A standby keeps retrying if it meets a gap (a missing or corrupt incremental backup) or ErrLowLevel. Each retry is
+	// A standby keeps retrying if it meets a gap (a missing or corrupt incremental backup). Each retry is
 	// expensive, because it may read a full backup. So the pause between retries doubles each time, up to maxGapRetry.
 	maxGapRetry = 30 * time.Second
 )
@@ -57,8 +57,6 @@ type StandbyOptions struct {
 	// CheckClock, if set, fails while this machine's clock must not decide which keys have expired. It is called before
 	// keys are written, and again before they count as applied.
 	CheckClock func(context.Context) error
-	// LacksLevel, if set, is asked before large members are written.
-	LacksLevel LevelCheck
 	// Progress counts the records and bytes that are read and written.
 	Progress *bulk.Progress
 }
@@ -156,7 +154,7 @@ func (s *Standby) Follow(ctx context.Context) error {
 			return err
 		}
 		pause = min(2*pause, maxGapRetry)
-		if (!isGap(err) && !errors.Is(err, ErrLowLevel)) || s.note.At != before {
+		if !isGap(err) || s.note.At != before {
 			pause = standbyRetry
 		}
 		sleep(ctx, pause)
@@ -249,7 +247,7 @@ func (s *Standby) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, LacksLevel: s.options.LacksLevel, Unused: attached.unusedLayouts()}
+	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, Unused: attached.unusedLayouts()}
 	applier.ClockLead = s.sink.signs.clockLead()
 	applier.Checked = func(ctx context.Context) error { return s.touch(ctx, d, attached) }
 	applier.Switch = func(ctx context.Context) error { return s.attach(ctx, attached, Switched) }

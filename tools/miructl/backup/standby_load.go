@@ -271,7 +271,7 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 		return err
 	}
 	ctx = beginWork(ctx)
-	o := RestoreOptions{Merge: true, Existing: Overwrite, LacksLevel: s.options.LacksLevel, ClockLead: s.sink.signs.clockLead()}
+	o := RestoreOptions{Merge: true, Existing: Overwrite, ClockLead: s.sink.signs.clockLead()}
 	o.Checked = func(ctx context.Context) error {
 		attached, err := point.Attachments(ctx)
 		if err != nil {

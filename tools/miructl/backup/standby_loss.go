@@ -32,7 +32,7 @@ type lossMarks struct {
 	Recoveries uint64 `json:"recoveries,omitempty"`
 }
 
-// lossSigns is what the shards have answered to one SetMode. It is zero if a store or the router is too old to tell.
+// lossSigns is what the shards have answered to one SetMode. It is zero if the answer had no signs.
 type lossSigns struct {
 	known bool
 	marks lossMarks

@@ -117,7 +117,7 @@ func TestTheSignsOfOnlySomeShardsAreNone(t *testing.T) {
 		return response, true
 	})
 	if err := s.sink.check(t.Context()); err != nil || s.Status().Lacks != nil {
-		t.Errorf("beside an older store: %v, %+v", err, s.Status())
+		t.Errorf("with the signs of one shard: %v, %+v", err, s.Status())
 	}
 }
 

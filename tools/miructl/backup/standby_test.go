@@ -341,7 +341,7 @@ func TestAStandbyAppliesNoDeltaOfANewerRelease(t *testing.T) {
 	x.must(x.catchUp(x.process()))
 	x.do(words("SET", "key", 1))
 	d := x.step(x.source)
-	d.Format = deltaFormatWithBitmaps + 1
+	d.Format = deltaFormat + 1
 	text, err := d.encode(d.link.Epoch)
 	x.must(err)
 	x.must(os.WriteFile(filepath.Join(x.at.String(), d.link.Epoch, deltaName(d.Number)), text, 0o600))

@@ -15,8 +15,7 @@ import (
 )
 
 // Small collections are written and read in batches, because one request per collection would be mostly overhead. A
-// batch handles only the common cases. Any other key is retried separately. If the cluster does not support batches,
-// every key gets separate requests.
+// batch handles only the common cases. Any other key is retried separately.
 
 const (
 	// batchWords bounds the total number of strings (fields, values, members and scores) in one request that writes

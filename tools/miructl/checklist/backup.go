@@ -119,7 +119,7 @@ func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 		return unknown("the backup to %s runs, but its key was not tested: %v", b.Location, plan.Err).do(findKey)
 	case writer == nil:
 		return unknown("the process that writes to %s does not report its keys", b.Location).
-			do("start it if it has stopped; upgrade it and the placement drivers if they run an older release").pendingIf(true)
+			do("start it if it has stopped").pendingIf(true)
 	}
 	for _, p := range b.Processes {
 		opens := slices.ContainsFunc(p.KeyIds, func(id string) bool { return slices.Contains(plan.SecretKeys, id) })

@@ -26,9 +26,6 @@ func checkCertificates(f Facts) Result {
 		}
 		first = min(cmp.Or(first, expires), expires)
 	}
-	if old := f.namesWhere(func(p *pdpb.ProcessStatus) bool { return p.Report.Authorities == nil }); len(old) > 0 {
-		return tooOld(old[0], "its CA")
-	}
 	return f.ifAllReported(pass("the first expires on %s, and no CA before that", day(first)))
 }
 

@@ -39,14 +39,8 @@ type Facts struct {
 	Plan     BackupPlan
 	Machines MachinePlan
 
-	// The function Judge fills in these two fields.
-	//
-	// "processes" holds the status reports that have arrived since the check began.
-	//
-	// To tell which processes share a machine, the checks compare the IDs of their operating system kernels.
-	// withoutKernel names a process that reports no such ID, or is "" if all report one.
-	processes     []*pdpb.ProcessStatus
-	withoutKernel string
+	// processes holds the status reports that have arrived since the check began. Judge fills it in.
+	processes []*pdpb.ProcessStatus
 }
 
 // Verdict is the outcome of a check. Scripts match these values in the JSON output.
@@ -114,9 +108,6 @@ func Names() (names []string) {
 // Judge runs all checks. The second argument names the checks that are allowed to fail.
 func Judge(f Facts, accepted []string) Report {
 	f.processes = f.newReports()
-	if old := f.namesWhere(func(p *pdpb.ProcessStatus) bool { return p.Report.GetKernel() == "" && p.Report.GetMachine() != "" }); len(old) > 0 {
-		f.withoutKernel = old[0]
-	}
 	report := Report{Passed: true}
 	for _, c := range checks {
 		r := c.judge(f)

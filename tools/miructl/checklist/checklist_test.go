@@ -106,7 +106,7 @@ var cases = []testCase{
 		s.syncAtIntervals()
 		s.Status.Settings.Durability.RaftLog = metapb.RaftLog_RAFT_LOG_DISK
 	}},
-	{"durability", "unknown", "upgrade", func(s *scene) { s.Status.Settings = nil }},
+	{"durability", "unknown", "release", func(s *scene) { s.Status.Settings = nil }},
 
 	{"zones", "failed", "store label 2 zone=", func(s *scene) { s.Stores[1].Store.Labels = nil }},
 	{"zones", "failed", "in 2 zones", func(s *scene) { s.Stores[1].Store.GivenLabels = map[string]string{"zone": "z1"} }},
@@ -218,17 +218,6 @@ func TestEveryCheckFindsItsFaultsAndNamesARemedy(t *testing.T) {
 	}
 	if len(neverFailed) > 0 {
 		t.Errorf("no case makes %v fail", neverFailed)
-	}
-}
-
-func TestWhatAnOlderDriverDoesNotReportIsUnknown(t *testing.T) {
-	s := sound()
-	s.Status.Processes = nil
-	s.Status.Authentication = pdpb.Authentication_AUTHENTICATION_UNSPECIFIED
-	for _, check := range []string{"zones", "drivers", "routers", "tls", "certificates", "users", "clocks", "memory"} {
-		if got := s.result(check); got.Verdict != checklist.Unknown || got.Pending || !strings.Contains(got.Todo, "upgrade") {
-			t.Errorf("got %+v, want unknown until an upgrade", got)
-		}
 	}
 }
 

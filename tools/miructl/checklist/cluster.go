@@ -11,7 +11,7 @@ import (
 
 const (
 	phaseRunning = "running"
-	upgrade      = "upgrade the placement drivers to the release of this miructl"
+	otherRelease = "use the miructl of the cluster's release"
 )
 
 func checkHealth(f Facts) Result {
@@ -36,7 +36,7 @@ func checkHealth(f Facts) Result {
 // once all stores have confirmed it.
 func checkDurability(f Facts) Result {
 	if f.Status.Settings == nil {
-		return unknown("the placement driver does not report its settings").do(upgrade)
+		return unknown("the placement driver does not report its settings").do(otherRelease)
 	}
 	held := adminview.ClusterOf(f.Status).Settled
 	mode := fmt.Sprintf("raft.log=%s, wal.sync=%s", held.RaftLog, held.WALSync)
@@ -74,6 +74,6 @@ func checkUsers(f Facts) Result {
 	case pdpb.Authentication_AUTHENTICATION_OFF:
 		return fail("every client may read, write and administer everything").do("run miructl auth enable (docs/operations/security.md)")
 	default:
-		return unknown("the placement driver does not report whether clients must log in").do(upgrade)
+		return unknown("the placement driver does not report whether clients must log in").do(otherRelease)
 	}
 }

@@ -102,7 +102,7 @@ func checkEtcdMembers(f Facts, name string, routers []*pdpb.RouterReport) Result
 	var machines []string
 	for _, p := range f.routerReports() {
 		if slices.ContainsFunc(routers, func(r *pdpb.RouterReport) bool { return r.GrpcAddr == strings.TrimPrefix(p.Report.Name, routerPrefix) }) {
-			machines = append(machines, f.machine(p.Report))
+			machines = append(machines, p.Report.GetKernel())
 		}
 	}
 	if _, together := mostCommon(machines); together == len(machines) && together >= len(routers) {

@@ -22,14 +22,6 @@ func inContainersOnM1(names ...string) func(*scene) {
 	}
 }
 
-// ofRelease05 removes what that release does not report.
-func ofRelease05(name string) func(*scene) {
-	return func(s *scene) {
-		r := s.report(name)
-		r.Kernel, r.Authorities, r.DriverLinks = "", nil, nil
-	}
-}
-
 func (s *scene) backup() *pdpb.BackupStatus { return s.Status.Backups[0] }
 
 func (s *scene) writer() *pdpb.BackupProcess { return s.backup().Processes[0] }
@@ -75,12 +67,7 @@ var hiddenFaults = []testCase{
 		s.Status.Processes = append(s.Status.Processes, moved)
 	}},
 
-	{"zones", "unknown", "upgrade", ofRelease05("store at m2")},
-	{"drivers", "unknown", "reaches the others", ofRelease05("placement driver at m2")},
-	{"routers", "unknown", "upgrade", ofRelease05("router at m2")},
-	{"certificates", "unknown", "its CA", ofRelease05("store at m2")},
-	{"memory", "unknown", "upgrade", ofRelease05("store at m2")},
-	{"backup", "unknown pending", "upgrade", func(s *scene) { s.backup().Processes = nil }},
+	{"backup", "unknown pending", "start it", func(s *scene) { s.backup().Processes = nil }},
 
 	{"zones", "failed pending", "only 2 of the 3 voters", func(s *scene) { s.Shards[0].Replicas[1].Connected = false }},
 	{"zones", "failed pending", "only 2 of the 3 voters", func(s *scene) { s.Shards[0].Replicas[1].Report.Peer = 9 }},

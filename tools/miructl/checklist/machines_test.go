@@ -37,7 +37,6 @@ var machineCases = []testCase{
 	{"settings", "failed", "http-addr is set for the router at m1, but off", func(s *scene) { s.setOnRouters("http-addr", ":1", "off", "off") }},
 	{"settings", "passed", "the same", func(s *scene) { s.setOnRouters("http-addr", ":1", ":2", ":3") }},
 	{"settings", "passed", "the same", func(s *scene) { s.setOnRouters("audit-log", "/a", "/b", "/c") }},
-	{"settings", "unknown", "upgrade", func(s *scene) { s.report("store at m2").Settings = nil }},
 
 	{"plan", "passed", "not tested", func(*scene) {}},
 	{"plan", "passed", "3 machines", func(s *scene) {

@@ -85,7 +85,7 @@ func checkMemory(f Facts) Result {
 		if p.GetMachine() == "" || p.MemoryBytes == 0 || p.MachineMemoryBytes == 0 {
 			return unknown("the %s does not know its memory", p.GetName()).do("let it read /proc")
 		}
-		add(memoryPool{machine: f.machine(p)}, p.MachineMemoryBytes, p)
+		add(memoryPool{machine: p.GetKernel()}, p.MachineMemoryBytes, p)
 		if p.CgroupMemoryBytes > 0 {
 			add(memoryPool{p.Machine, cmp.Or(p.Cgroup, "/")}, p.CgroupMemoryBytes, p)
 		}
@@ -103,7 +103,7 @@ func checkMemory(f Facts) Result {
 		}
 		fullest = max(fullest, 100*use.planned/use.size)
 	}
-	return f.ifAllReported(f.ifMachinesKnown(pass("the daemons plan at most %d %% of a machine or cgroup", fullest)))
+	return f.ifAllReported(pass("the daemons plan at most %d %% of a machine or cgroup", fullest))
 }
 
 func mebibytes(bytes uint64) string { return fmt.Sprintf("%d MiB", bytes/memory.MiB) }

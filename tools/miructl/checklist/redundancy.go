@@ -46,7 +46,7 @@ func checkZones(f Facts) Result {
 			return r
 		}
 	}
-	return f.ifMachinesKnown(pass("every shard survives the loss of one of the zones %s", some(names)))
+	return pass("every shard survives the loss of one of the zones %s", some(names))
 }
 
 // checkZonesOfMachines fails if two stores with different zone labels run on one machine.
@@ -133,7 +133,7 @@ func checkDrivers(f Facts) Result {
 	if len(silent) > 0 {
 		return f.unreported(silent)
 	}
-	return f.ifMachinesKnown(pass("%s reach each other, and no machine is needed for their majority", plural.Of(len(drivers), "placement driver")))
+	return pass("%s reach each other, and no machine is needed for their majority", plural.Of(len(drivers), "placement driver"))
 }
 
 // checkLinks fails unless the given placement driver reaches all other drivers.
@@ -142,8 +142,6 @@ func checkDrivers(f Facts) Result {
 // unless they are a majority of all members, including members that are down.
 func checkLinks(f Facts, driver *pdpb.ProcessReport, survivors int) Result {
 	switch links := driver.DriverLinks; {
-	case links == nil && driver.Kernel == "":
-		return tooOld(driver.Name, "whether it reaches the others")
 	case links == nil:
 		return unknown("the %s has not reached all others yet", driver.Name).do("repeat the check in a few seconds").pendingIf(true)
 	case len(links.Failed) > 0:
@@ -179,7 +177,7 @@ func checkRouters(f Facts) Result {
 	}
 	var machines []string
 	for _, p := range f.routerReports() {
-		machines = append(machines, f.machine(p.Report))
+		machines = append(machines, p.Report.GetKernel())
 	}
 	_, together := mostCommon(machines)
 	switch {
@@ -196,7 +194,7 @@ func checkRouters(f Facts) Result {
 		return r
 	}
 	distinct := slices.Compact(slices.Sorted(slices.Values(machines)))
-	return f.ifMachinesKnown(pass("%d routers on %d machines", routers, min(routers, len(distinct))))
+	return pass("%d routers on %d machines", routers, min(routers, len(distinct)))
 }
 
 // checkZonesOfRouters fails if all routers are in one zone although the stores span several zones. "machines" lists

@@ -62,19 +62,10 @@ func (f Facts) ifAllReported(r Result) Result {
 // is marked as Pending, because the reports may still arrive. For example, a placement driver has no reports just
 // after a failover.
 func (f Facts) unreported(names []string) Result {
-	if len(f.Status.Processes) == 0 {
-		return unknown("the placement driver does not report how the processes run").do(upgrade)
-	}
 	r := unknown("no report since the check began from: %s", some(names)).
-		do("start what does not run, and upgrade what runs an older release").pendingIf(true)
+		do("start what does not run").pendingIf(true)
 	r.AwaitsReport = len(f.processes) < len(f.Status.Processes)
 	return r
-}
-
-// tooOld returns the result for a check that cannot be decided, because the named process runs a release that is too
-// old to report the needed information.
-func tooOld(name, fact string) Result {
-	return unknown("the %s does not report %s", name, fact).do("upgrade it to the release of this miructl (docs/operations/upgrade.md)")
 }
 
 // reportOf returns the newest status report of the named process. There can be several, because the report from
@@ -88,29 +79,8 @@ func (f Facts) reportOf(name string) (newest *pdpb.ProcessReport) {
 	return newest
 }
 
-func (f Facts) machineOf(name string) string { return f.machine(f.reportOf(name)) }
-
-// machine identifies the machine of a process. Processes that fail together, such as the containers of one host,
-// get the same value.
-func (f Facts) machine(r *pdpb.ProcessReport) string {
-	// Identify the machine by its kernel ID, which is the same in all containers on that machine. Older releases
-	// report only a machine ID. The two kinds of ID cannot be compared, so if any process lacks a kernel ID, use
-	// machine IDs for all.
-	if f.withoutKernel != "" {
-		return r.GetMachine()
-	}
-	return r.GetKernel()
-}
-
-// ifMachinesKnown guards a result that relies on processes being on different machines. Only the ID of the operating
-// system's kernel proves that, because containers on one machine otherwise look like separate machines. If some
-// process reports no kernel ID, the verdict becomes Unknown.
-func (f Facts) ifMachinesKnown(r Result) Result {
-	if f.withoutKernel != "" {
-		return tooOld(f.withoutKernel, "whether it shares a host with other containers")
-	}
-	return r
-}
+// machineOf identifies the machine of a process by the ID of its kernel, which all containers of one host share.
+func (f Facts) machineOf(name string) string { return f.reportOf(name).GetKernel() }
 
 func (f Facts) routerReports() []*pdpb.ProcessStatus { return f.reportsOfKind(routerPrefix) }
 

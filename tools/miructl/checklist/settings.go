@@ -12,9 +12,6 @@ import (
 
 // checkSettings fails if daemons of one kind differ in their [flagconfig.Settings].
 func checkSettings(f Facts) Result {
-	if old := f.namesWhere(func(p *pdpb.ProcessStatus) bool { return p.Report.GetSettings() == nil }); len(old) > 0 {
-		return tooOld(old[0], "its settings")
-	}
 	var all []string
 	for _, prefix := range []string{driverPrefix, storePrefix, routerPrefix} {
 		all = append(all, differences(f.reportsOfKind(prefix))...)

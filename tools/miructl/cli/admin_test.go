@@ -29,8 +29,6 @@ type fakePlacement struct {
 	stopRemarks []string
 	// operators, if any, are the answers of ListOperators, one after the other.
 	operators []*pdpb.ListOperatorsResponse
-	// hasTransactions: splits break no program.
-	hasTransactions bool
 }
 
 func (f *fakePlacement) SteerStore(_ context.Context, r *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error) {
@@ -111,9 +109,6 @@ func (f *fakePlacement) Why(_ context.Context, r *pdpb.WhyRequest) (*pdpb.WhyRes
 }
 
 func (f *fakePlacement) GetConfig(context.Context, *pdpb.GetConfigRequest) (*pdpb.GetConfigResponse, error) {
-	if f.hasTransactions {
-		return &pdpb.GetConfigResponse{Settings: []*pdpb.Setting{{Name: "split.auto", Value: "off", DefaultValue: "on"}}}, f.fails
-	}
 	return &pdpb.GetConfigResponse{Settings: []*pdpb.Setting{
 		{Name: "placement.replicas", Value: "5", DefaultValue: "3", About: "voters"},
 		{Name: "hot.floor", Value: "1000", DefaultValue: "1000", About: "below it nothing is hot"},

@@ -43,7 +43,7 @@ has fallen back to a scan.` + locationHelp,
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
 	cmd.Flags().BoolVar(&c.Users, "users", true,
 		"save users, roles and quotas, with the hashes of passwords and tokens; needs the role admin, without which the default leaves them out")
-	cmd.Flags().BoolVar(&c.Options.StringsOnly, "strings-only", false, "leave out the collections, so that releases 0.1 and 0.2 can restore the backup")
+	cmd.Flags().BoolVar(&c.Options.StringsOnly, "strings-only", false, "leave out the collections")
 	addExcludeFlag(cmd, &c.Options.Excluded)
 	cmd.Flags().StringVar((*string)(&c.Cut), "cut", string(job.CutRequire),
 		"whether the backup is of one moment: require, auto (scan and exit with 7 if it cannot be) or off")

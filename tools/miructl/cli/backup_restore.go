@@ -60,7 +60,7 @@ or has a gap at --at. Such a backup replaces no keys without --allow-incomplete.
 	cmd.Flags().BoolVar(&r.Users, "users", false,
 		"restore users, roles and quotas, with their passwords and tokens; needs the role admin (default true for a whole restore into a new cluster)")
 	cmd.Flags().BoolVar(&r.NoKeys, "no-keys", false, "restore only what --settings and --users ask for")
-	cmd.Flags().BoolVar(&r.Options.StringsOnly, "strings-only", false, "leave out the collections, which a cluster below feature level 7 cannot hold")
+	cmd.Flags().BoolVar(&r.Options.StringsOnly, "strings-only", false, "leave out the collections")
 	cmd.MarkFlagsMutuallyExclusive("no-keys", "strings-only")
 	cmd.Flags().BoolVar(&r.Confirmed, "yes", false, "do not ask before existing keys or users are overwritten")
 	cmd.Flags().BoolVar(&r.Options.DryRun, "dry-run", false, "check everything, and write nothing")

@@ -29,7 +29,6 @@ shards              2 of 2 have a leader
                     0 of 2 fully replicated   3 replicas each
 placement drivers   127.0.0.1:7510            leader
 router              127.0.0.1:7400            metrics 7403
-feature level       1                         raise blocked, see ` + "`miructl cluster level`" + `
 durability          raft.log=memory           wal.sync=interval, every 200 ms
 reads               reads.lease=off
 

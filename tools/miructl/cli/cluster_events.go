@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -10,13 +9,10 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/adminview"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newClusterEvents(e *env) *cobra.Command {
@@ -32,9 +28,6 @@ line, and so does a scheduler's series of operations. A ~ marks an end that fell
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.Placement().ListEvents(ctx)
-				if status.Code(err) == codes.Unimplemented {
-					return exit.Refusal(errors.New("the placement driver runs a release that keeps no events: upgrade it"))
-				}
 				if err != nil {
 					return e.Explain(err)
 				}
@@ -74,8 +67,5 @@ func (v eventsView) show(out io.Writer) {
 		fmt.Fprintln(out, "No events.")
 	} else {
 		grid(out, table.Row{"began", "ended", "type", "what"}, rows)
-	}
-	if v.Caveat != "" {
-		fmt.Fprintln(out, "note: "+v.Caveat)
 	}
 }

@@ -7,9 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -32,7 +29,7 @@ func TestClusterEventsListsThePast(t *testing.T) {
 		pd := twoShards().start(t)
 		got := pd.run("cluster", "events")
 		for _, want := range []string{
-			"ongoing", "outage", "store 2 is disconnected; 7 times", "  ~", "note: until the cluster's feature level is raised",
+			"ongoing", "outage", "store 2 is disconnected; 7 times", "  ~",
 			"the last of 90 operations by balance, of which 2 did not complete (timed out)",
 		} {
 			if got.code != 0 || !strings.Contains(got.out, want) {
@@ -43,10 +40,6 @@ func TestClusterEventsListsThePast(t *testing.T) {
 		got = pd.run("cluster", "events", "--since", "1d", "-o", "json")
 		if err := json.Unmarshal([]byte(got.out), &recent); err != nil || len(recent.Events) != 2 {
 			t.Errorf("the last day: %v: %s%s", err, got.out, got.err)
-		}
-		pd.placement.fails = status.Error(codes.Unimplemented, "unknown method")
-		if got := pd.run("cluster", "events"); got.code == 0 || !strings.Contains(got.err, "upgrade it") {
-			t.Errorf("with an old placement driver: exit code %d: %s", got.code, got.err)
 		}
 	})
 }

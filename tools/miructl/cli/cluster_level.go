@@ -12,8 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/adminview"
+	"github.com/miruvor/miruvor/internal/level"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
@@ -55,7 +57,7 @@ func (e *env) announceRaise(cmd *cobra.Command, asks bool) error {
 	view := viewLevel(status)
 	final := fmt.Sprintf("The raise is final: afterwards, only a restored backup leads back to a release of level %d.", view.Level)
 	switch blocked := len(view.Blockers) > 0; {
-	case status.Level == nil, blocked && asks:
+	case blocked && asks:
 		return raiseBlocked(strings.Join(view.Blockers, "; "))
 	case blocked, view.Level >= view.Newest:
 	case asks:
@@ -94,7 +96,20 @@ func (e *env) showLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.Cl
 		return e.Explain(err)
 	}
 	view := viewLevel(status)
-	return e.show(cmd, view, view.show)
+	return e.show(cmd, view, func(out io.Writer) {
+		view.show(out)
+		showUpgrade(out, status)
+	})
+}
+
+// showUpgrade says what must happen before processes of this release may replace those of an older one, one at a time.
+func showUpgrade(out io.Writer, status *pdpb.ClusterStatusResponse) {
+	l := status.GetLevel()
+	if err := admin.NeedsFloor.Check(status); err != nil {
+		fmt.Fprintf(out, "A rolling upgrade to this release is not possible, because %v\n", err)
+	} else if level.Of(l.GetLevel()) == level.Oldest && level.Of(l.GetNewestLevel()) < level.Newest && l.GetShardsBehind() > 0 {
+		fmt.Fprintf(out, "Begin a rolling upgrade to this release only when no shard is below level %d.\n", level.Oldest)
+	}
 }
 
 type levelView adminview.Level

@@ -2,18 +2,14 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // resetTimeStall is how long `cluster reset-time` waits for the next shard.
@@ -43,18 +39,13 @@ Keys that have expired stay deleted; the command names the time to restore.`,
 type timeReset struct {
 	// shards has those that were seen ahead or redating. The counts of the others are from earlier resets.
 	shards map[uint64]*pdpb.Redating
-	// count is the number of those shards. A placement driver of an older release does not list them.
-	count uint32
-	last  *pdpb.ResetTimeResponse
+	last   *pdpb.ResetTimeResponse
 }
 
 func (r *timeReset) await(e *env, cmd *cobra.Command) error {
 	say, progressed := sayChanges(cmd.ErrOrStderr()), time.Now()
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		answer, err := pd.Placement().ResetTime(ctx)
-		if status.Code(err) == codes.Unimplemented {
-			return false, exit.Refusal(errors.New("the cluster's release cannot set the time back: upgrade it"))
-		}
 		if err != nil {
 			return false, e.Explain(err)
 		}
@@ -95,7 +86,6 @@ func (r *timeReset) note(answer *pdpb.ResetTimeResponse) {
 			r.shards[sh.Shard] = sh.Redating
 		}
 	}
-	r.count = max(r.count, answer.Pending, uint32(len(r.shards)))
 }
 
 type resetProgress struct {
@@ -116,8 +106,8 @@ func (r *timeReset) progress() resetProgress {
 }
 
 func (r *timeReset) statement() []string {
-	text := "the time of " + plural.Of(r.count, "shard") + " is set back"
-	if r.count == 0 {
+	text := "the time of " + plural.Of(len(r.shards), "shard") + " is set back"
+	if len(r.shards) == 0 {
 		text = "no shard needs its time set back"
 	}
 	if r.last.WaitS > 0 {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
@@ -63,8 +62,6 @@ func newConfigSet(e *env) *cobra.Command {
 				if err != nil {
 					return e.Explain(err)
 				}
-				// If the response does not describe the change, as with a placement driver of an older release, print
-				// a generic line.
 				if len(answer.Statement) == 0 {
 					return e.showStatement(cmd, req.Name+" is now "+cmp.Or(req.Value, "its default"))
 				}
@@ -74,26 +71,20 @@ func newConfigSet(e *env) *cobra.Command {
 	}
 	set.Flags().BoolVar(&dry, "dry-run", false, "only show what would move, and the balance before and after")
 	set.Flags().BoolVar(&yes, "yes", false,
-		"do not ask before setting placement.replicas to 1, txn.sync to off or split.auto to on, or a durability that can lose writes")
+		"do not ask before setting placement.replicas to 1, txn.sync to off, or a durability that can lose writes")
 	return set
 }
 
 // isHarmless reports whether a normally risky change of a setting is safe in this cluster, so that the user need not
-// confirm it. There are two such cases:
-//   - split.auto is set to the value that is already this cluster's default.
-//   - raft.log or wal.sync is changed, and the cluster does not lose its protection against power failures.
+// confirm it. That holds for a change of raft.log or wal.sync by which the cluster loses no protection against power failures.
 func (e *env) isHarmless(ctx context.Context, req *pdpb.SetConfigRequest) (is bool) {
 	durability, isDurability := pdpb.LookupDurabilitySetting(req.Name)
-	if req.Name != "split.auto" && !isDurability {
+	if !isDurability {
 		return false
 	}
 	err := e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		answer, err := pd.Placement().GetConfig(ctx)
-		if isDurability {
-			is = addsNoLoss(answer.GetSettings(), durability, req.Value)
-		} else {
-			is = slices.ContainsFunc(answer.GetSettings(), func(s *pdpb.Setting) bool { return s.Name == req.Name && s.DefaultValue == req.Value })
-		}
+		is = addsNoLoss(answer.GetSettings(), durability, req.Value)
 		return err
 	})
 	// If the settings could not be read, assume that the change is risky. The error need not be returned, because the

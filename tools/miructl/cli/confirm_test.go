@@ -27,7 +27,6 @@ func (i interruptAt) Write(printed []byte) (int, error) {
 
 func TestASignalEndsEveryWaitForInput(t *testing.T) {
 	for line, prompt := range map[string]string{
-		"shard split 1":                     "to go on",
 		"shard recover 2 --dead 3 --commit": "to go on",
 		"kv del-range --all":                "to go on",
 		"kv put k -":                        "",

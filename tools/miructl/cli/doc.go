@@ -16,6 +16,7 @@
 //	the list of commands; global flags               root.go; env.go, profile.go
 //	synonyms, the first commands; examples           help.go; examples.txt
 //	which commands only read; suggestions            help_suggest.go
+//	which commands accept an older cluster           floor.go
 //	what a wrong command line prints                 help_mistakes.go, dashes.go
 //	exit codes; table style, sizes, JSON, YAML       tools/miructl/exit; output.go
 //	progress bars; confirmations                     dialog.go; confirm.go

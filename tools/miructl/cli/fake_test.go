@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -29,6 +30,8 @@ type fakePD struct {
 	fails  error
 
 	placement fakePlacement
+	// routers are known from the start.
+	routers []*pdpb.RouterReport
 	// router is known from the third question on, if it is set.
 	router string
 	asked  atomic.Int32
@@ -40,9 +43,9 @@ type fakePD struct {
 }
 
 func (f *fakePD) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
-	known := &pdpb.DiscoverResponse{Cluster: 0xabc, Pds: []string{f.addr}}
+	known := &pdpb.DiscoverResponse{Cluster: 0xabc, Pds: []string{f.addr}, Routers: f.routers}
 	if f.router != "" && f.asked.Add(1) > 2 && !f.routerIsLate.Load() {
-		known.Routers = []*pdpb.RouterReport{{GrpcAddr: f.router}}
+		known.Routers = []*pdpb.RouterReport{{GrpcAddr: f.router, NewestLevel: uint32(level.Newest)}}
 	}
 	return known, nil
 }
@@ -103,7 +106,8 @@ func twoShards() *fakePD {
 			Settings:       &pdpb.ClusterSettings{Shards: 2, ReplicationFactor: 3, InitialStores: 3},
 			ReplicasWanted: 3,
 			Phase:          "running", PdLeader: "127.0.0.1:7510", Pds: []string{"127.0.0.1:7510"},
-			Routers:  []*pdpb.RouterReport{{GrpcAddr: "127.0.0.1:7400", MetricsAddr: "127.0.0.1:7403"}},
+			Routers:  []*pdpb.RouterReport{{GrpcAddr: "127.0.0.1:7400", MetricsAddr: "127.0.0.1:7403", NewestLevel: uint32(level.Newest)}},
+			Level:    &pdpb.LevelStatus{Level: uint32(level.Newest), NewestLevel: uint32(level.Newest)},
 			StoresUp: 2, StoresTotal: 3, ShardsTotal: 2, ShardsWithLeader: 2,
 			Findings: []string{"store 3 is down for 6 m"},
 		},

@@ -84,8 +84,7 @@ func (r secretsRequest) ensure(ctx context.Context) (done []string, err error) {
 		done = append(done, more...)
 	}
 	// Give up the permissions of this Kubernetes job by deleting its role binding. The Helm chart passes the
-	// binding's name in an environment variable. A flag would break the chart with an older miructl that does not
-	// know the flag.
+	// binding's name in an environment variable.
 	if binding := os.Getenv("MIRUVOR_ROLE_BINDING"); binding != "" {
 		return append(done, "deleted the role binding "+binding), api.DeleteRoleBinding(ctx, binding)
 	}

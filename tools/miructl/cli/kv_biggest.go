@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -63,9 +62,6 @@ func (e *env) findBiggest(cmd *cobra.Command, records iter.Seq2[client.Record, e
 	for r, err := range records {
 		if err != nil {
 			return err
-		}
-		if r.Size == 0 {
-			return exit.Refusal(errors.New("a router is too old to report the sizes of keys: upgrade it"))
 		}
 		in, key := e.databaseOf(r.Key)
 		found.Add(in, key, r.Type, r.Size)

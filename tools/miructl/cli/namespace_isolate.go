@@ -62,7 +62,7 @@ type isolationView struct {
 	Neighbours []string `json:"shares_shard_with,omitempty"`
 	Splits     uint32   `json:"splits"`
 	SplitsLeft uint32   `json:"splits_left"`
-	// ShardsAdded and ShardsAfter include the splits that are left. An older placement driver does not give ShardsAfter.
+	// ShardsAdded and ShardsAfter include the splits that are left.
 	ShardsAdded uint32 `json:"shards_added"`
 	ShardsAfter uint32 `json:"shards_after,omitempty"`
 	// Share is the fraction of all key hashes that the namespace's shard owns after the last split. The root
@@ -114,11 +114,8 @@ func (i *isolation) announceCost() error {
 }
 
 func showIsolationCost(out io.Writer, added, after uint32) {
-	total := ""
-	if after > 0 {
-		total = fmt.Sprintf(", so the cluster will have %d", after)
-	}
-	fmt.Fprintf(out, "the isolation adds %s%s; shards never merge, even if the namespace is removed\n", plural.Of(added, "shard"), total)
+	fmt.Fprintf(out, "the isolation adds %s, so the cluster will have %d; shards never merge, even if the namespace is removed\n",
+		plural.Of(added, "shard"), after)
 	fmt.Fprintln(out, "more shards make the writes and scans of the root and of spread namespaces cost more CPU: about 50 isolations can double that of a SET")
 }
 

@@ -135,13 +135,10 @@ func showSpreadPlan(out io.Writer, p spread.Plan) {
 	if len(p.KeyUses) > 0 {
 		fmt.Fprintf(out, "These calls of the last day keep working, but will be slower:%s%s", describeUses(p.KeyUses), queueAdvice)
 	}
-	switch {
-	case len(p.Excesses) > 0:
+	if len(p.Excesses) > 0 {
 		fmt.Fprintf(out, "%sThe command therefore needs --yes.\n", describeExcesses(p))
-	case p.KnowsExcesses:
+	} else {
 		fmt.Fprintln(out, "The running routers have seen no command in the last day that a limit would refuse.")
-	default:
-		fmt.Fprintf(out, "Below feature level %d, a router may not know every command that a limit would refuse.\n", spread.ExcessesLevel)
 	}
 	fmt.Fprint(out, cmp.Or(describeFullKeys(p),
 		fmt.Sprintf("No grant uses full keys (%s), and the routers have seen no client do so in the last hour.\n", p.OldPrefix)))
@@ -181,7 +178,7 @@ type spreadingView struct {
 	LeftMs     uint64 `json:"left_ms"`
 }
 
-// viewSpreading accepts nil, which an older router or placement driver reports.
+// viewSpreading accepts nil for a job that has reported no progress.
 func viewSpreading(stage pdpb.SpreadStage, p *metapb.SpreadProgress) *spreadingView {
 	return &spreadingView{access.StageName(stage), true, p.GetKeys(), p.GetTotalKeys(), p.GetBytes(), p.GetTotalBytes(), p.GetLeftMs()}
 }

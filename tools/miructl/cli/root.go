@@ -94,6 +94,7 @@ func newRoot(began *bool, network dial.Func) *cobra.Command {
 				return found.Current(), err
 			}
 			e.KeysFromUser = cmd.HasParent() && cmd.Parent().Name() == "kv"
+			e.Requires = requirementOf(cmd)
 			*began = true
 			return nil
 		},

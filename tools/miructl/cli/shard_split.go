@@ -2,25 +2,21 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newShardSplit(e *env) *cobra.Command {
-	var dry, wait, yes bool
+	var dry, wait bool
 	c := &cobra.Command{
 		Use:   "split ID",
 		Short: "Replace a shard by two of half its range",
@@ -36,13 +32,7 @@ Shards never merge. Until its last step, a split can be cancelled with
 			if err != nil {
 				return err
 			}
-			confirmed := yes && !dry
-			if !dry && !yes {
-				if confirmed, err = e.confirmSplit(cmd, id); err != nil {
-					return err
-				}
-			}
-			view, err := e.askToSplit(cmd.Context(), &pdpb.SplitShardRequest{Shard: id, DryRun: dry, Confirmed: confirmed})
+			view, err := e.askToSplit(cmd.Context(), &pdpb.SplitShardRequest{Shard: id, DryRun: dry})
 			if err != nil {
 				return err
 			}
@@ -53,33 +43,19 @@ Shards never merge. Until its last step, a split can be cancelled with
 		},
 	}
 	f := c.Flags()
-	f.BoolVar(&dry, "dry-run", false, "only check the split, and show its steps and consequences")
+	f.BoolVar(&dry, "dry-run", false, "only check the split, and show its steps")
 	f.BoolVar(&wait, "wait", false, "wait for completion and show progress")
-	f.BoolVar(&yes, "yes", false, "do not ask for confirmation if the split can break atomic batches and MSETNX")
+	f.Bool("yes", false, "has no effect: a split needs no confirmation")
 	return c
-}
-
-// confirmSplit makes a dry run of a split. If the placement driver warns that the split can break client programs,
-// confirmSplit prints the warning and asks the user to confirm.
-func (e *env) confirmSplit(cmd *cobra.Command, id uint64) (confirmed bool, err error) {
-	plan, err := e.askToSplit(cmd.Context(), &pdpb.SplitShardRequest{Shard: id, DryRun: true})
-	if err != nil || plan.Consequence == "" {
-		return false, err
-	}
-	fmt.Fprintln(cmd.ErrOrStderr(), plan.Consequence)
-	return true, confirm(cmd, fmt.Sprintf("split shard %d", id))
 }
 
 func (e *env) askToSplit(ctx context.Context, req *pdpb.SplitShardRequest) (view splitView, err error) {
 	err = e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		answer, err := pd.Placement().SplitShard(ctx, req)
-		if status.Code(err) == codes.Unimplemented {
-			return exit.Refusal(errors.New("the placement driver's release cannot split shards: upgrade the cluster"))
-		}
 		if err != nil {
 			return e.Explain(err)
 		}
-		view = splitView{viewOperator(answer.Operator), answer.Consequence}
+		view = splitView{viewOperator(answer.Operator)}
 		view.Statement, view.DryRun = answer.Statement, req.DryRun
 		return nil
 	})
@@ -118,7 +94,6 @@ func (e *env) awaitSplit(cmd *cobra.Command, id uint64, children []uint64) error
 // splitView describes a split that has begun, or that a dry run would begin.
 type splitView struct {
 	operatorView
-	Consequence string `json:"consequence,omitempty"`
 }
 
 func (v splitView) show(out io.Writer) {
@@ -131,9 +106,6 @@ func (v splitView) show(out io.Writer) {
 		fmt.Fprintf(out, "operation %d, shard %d into %s:\n", v.Number, v.Shard, shardsText(v.Children))
 	}
 	v.showSteps(out)
-	if v.DryRun && v.Consequence != "" {
-		fmt.Fprintln(out, v.Consequence)
-	}
 }
 
 // shardsText formats the IDs of the shards that a split creates, as in "shards 4 and 5".

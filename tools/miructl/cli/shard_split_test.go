@@ -24,10 +24,7 @@ func (f *fakePlacement) SplitShard(_ context.Context, r *pdpb.SplitShardRequest)
 	if r.DryRun {
 		op.Number, op.Children = 0, nil
 	}
-	if f.hasTransactions {
-		return &pdpb.SplitShardResponse{Operator: op}, f.fails
-	}
-	return &pdpb.SplitShardResponse{Operator: op, Statement: []string{"it takes about 3s"}, Consequence: "MSETNX may fail."}, f.fails
+	return &pdpb.SplitShardResponse{Operator: op, Statement: []string{"it takes about 3s"}}, f.fails
 }
 
 func splitOperation() *pdpb.Operator {
@@ -37,7 +34,7 @@ func splitOperation() *pdpb.Operator {
 // splitsBegun counts the requests that were no dry run.
 func (f *fakePlacement) splitsBegun() (n int) {
 	for _, asked := range f.asked {
-		if r, ok := asked.(*pdpb.SplitShardRequest); ok && !r.DryRun && r.Confirmed {
+		if r, ok := asked.(*pdpb.SplitShardRequest); ok && !r.DryRun {
 			n++
 		}
 	}
@@ -65,38 +62,33 @@ func (f *fakePD) runTyping(typed, line string) said {
 	return said{code, out.String(), errOut.String()}
 }
 
-func TestASplitBeginsOnlyAfterItsConfirmation(t *testing.T) {
+func TestASplitBeginsUnlessItIsADryRun(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, c := range []struct {
-			line, typed string
+			line        string
 			code, begun int
 			want        string
 		}{
-			{"shard split 1", "", 2, 0, "MSETNX may fail."},
-			{"shard split 1", "split shard 2\n", 2, 0, "not confirmed"},
-			{"shard split 1", "split shard 1\n", 0, 1, "operation 9, shard 1 into shards 3 and 4:\n  1. copy"},
-			{"shard split 1 --yes", "", 0, 1, "it takes about 3s"},
-			{"shard split 1 --dry-run --yes --wait", "", 0, 0, "would be done, shard 1 into two:\n  1. copy\n  2. end\nMSETNX may fail."},
-			{"shard split 0 --yes", "", 2, 0, "no shard id"},
+			{"shard split 1", 0, 1, "operation 9, shard 1 into shards 3 and 4:\n  1. copy"},
+			{"shard split 1 --yes", 0, 1, "it takes about 3s"},
+			{"shard split 1 --dry-run --wait", 0, 0, "would be done, shard 1 into two:\n  1. copy\n  2. end\n"},
+			{"shard split 0", 2, 0, "no shard id"},
 		} {
 			f := twoShards().start(t)
-			got := f.runTyping(c.typed, c.line)
+			got := f.run(strings.Fields(c.line)...)
 			if got.code != c.code || f.placement.splitsBegun() != c.begun || !strings.Contains(got.out+got.err, c.want) {
-				t.Errorf("%s, typing %q: began %d, said %+v", c.line, c.typed, f.placement.splitsBegun(), got)
+				t.Errorf("%s: began %d, said %+v", c.line, f.placement.splitsBegun(), got)
 			}
 		}
 	})
 }
 
-func TestARefusedSplitAsksForNoConfirmation(t *testing.T) {
+func TestARefusedSplitSaysWhy(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		for code, want := range map[codes.Code]string{codes.FailedPrecondition: "no room", codes.Unimplemented: "upgrade the cluster"} {
-			f := twoShards()
-			f.placement.fails = status.Error(code, "no room")
-			got := f.start(t).run("shard", "split", "1")
-			if got.code != 3 || !strings.Contains(got.err, want) || strings.Contains(got.err, "to go on") {
-				t.Errorf("%v: %+v", code, got)
-			}
+		f := twoShards()
+		f.placement.fails = status.Error(codes.FailedPrecondition, "no room")
+		if got := f.start(t).run("shard", "split", "1"); got.code != 3 || !strings.Contains(got.err, "no room") {
+			t.Errorf("%+v", got)
 		}
 	})
 }
@@ -141,26 +133,6 @@ func TestShardsAndOperationsShowSplits(t *testing.T) {
 			f.placement.operators = slices.Repeat([]*pdpb.ListOperatorsResponse{{Running: []*pdpb.Operator{splitOperation()}}}, 2)
 			if got := f.start(t).runTyping("", c.line); got.code != 0 || !strings.Contains(got.out, c.want) {
 				t.Errorf("%s in %v: %+v", c.line, c.state, got)
-			}
-		}
-	})
-}
-
-func TestAutomaticSplitsAreTurnedOnOnlyAfterAConfirmation(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		for _, c := range []struct {
-			line, typed string
-			sent        bool
-		}{
-			{"config set split.auto on", "", false},
-			{"config set split.auto on", "split automatically\n", true},
-			{"config set split.auto on --yes", "", true},
-		} {
-			f := twoShards().start(t)
-			got := f.runTyping(c.typed, c.line)
-			sent := len(f.placement.asked) == 1 && f.placement.asked[0].(*pdpb.SetConfigRequest).Confirmed
-			if sent != c.sent || (got.code == 0) != c.sent {
-				t.Errorf("%s, typing %q: sent %v, said %+v", c.line, c.typed, f.placement.asked, got)
 			}
 		}
 	})

@@ -68,8 +68,6 @@ It needs the role admin. cluster health shows the lag.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
 	flags := addStandbyFlags(e, cmd)
-	// The flag's default comes from an environment variable, for the Helm chart. The chart must also work with an
-	// older miructl, which would refuse an unknown flag but ignores an unknown variable.
 	keep := cmd.Flags().Bool("keep-running", os.Getenv("MIRUVOR_KEEP_RUNNING") == "true",
 		"for a pod: wait instead of exiting while the cluster cannot be reached, or if there is nothing more to follow (or set MIRUVOR_KEEP_RUNNING=true)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -98,8 +98,7 @@ func (e *env) tryStop(ctx context.Context, cmd *cobra.Command, pd *pdclient.Clie
 }
 
 // checkStoppable asks the placement driver whether a store can stop, without taking the grant to stop. Unlike the
-// request for that grant, this query works with every release, needs only the role "monitor", and is not written to
-// the audit log.
+// request for that grant, this query needs only the role "monitor", and is not written to the audit log.
 func (e *env) checkStoppable(ctx context.Context, pd *pdclient.Client, id uint64) error {
 	answer, err := pd.Placement().Why(ctx, &pdpb.WhyRequest{Store: id})
 	if err != nil {
@@ -118,12 +117,12 @@ func (e *env) checkStoppable(ctx context.Context, pd *pdclient.Client, id uint64
 }
 
 // takeStopGrant asks the placement driver for permission to stop a store. Only one store at a time gets that
-// permission. If the driver is too old for this request, or the user lacks the right to send it, takeStopGrant only
-// warns, so that existing shell scripts keep working.
+// permission. If the user lacks the right to ask for it, takeStopGrant only warns, so that a script can run with the
+// role monitor.
 func (e *env) takeStopGrant(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, id uint64) error {
 	grant, err := pd.Placement().GrantStop(ctx, id)
 	switch code := status.Code(err); {
-	case code == codes.Unimplemented, code == codes.PermissionDenied:
+	case code == codes.PermissionDenied:
 		cmd.PrintErrf("warning: no grant was taken, so make sure that no other store stops meanwhile: %v\n", err)
 	case err != nil:
 		return e.Explain(err)

@@ -35,10 +35,8 @@ func TestOKToStopTakesTheGrantWhereItCan(t *testing.T) {
 			{"1", codes.OK, 0, "until store 1 is back, for at most 1m0s"},
 			{"2", codes.OK, 6, "must not be stopped now: store 1 holds the grant"},
 			{"2 --dry-run", codes.OK, 0, "can be stopped"},
-			{"1", codes.Unimplemented, 0, "warning: no grant was taken"},
 			{"1", codes.PermissionDenied, 0, "warning: no grant was taken"},
 			{"1 --release", codes.OK, 0, "holds no grant"},
-			{"1 --release", codes.Unimplemented, 3, "upgrade it"},
 			{"1 --release --dry-run", codes.OK, 2, "leave out"},
 		} {
 			pd := twoShards()

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
@@ -84,9 +83,6 @@ func finalRouterError(err error) error {
 }
 
 func routerCause(err error) string {
-	if status.Code(err) == codes.Unimplemented {
-		return "its release does not report load or connections: upgrade it"
-	}
 	return dial.Explain(status.Convert(err).Message())
 }
 

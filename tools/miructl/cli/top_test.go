@@ -31,7 +31,7 @@ func startRouter(t *testing.T, load *loadpb.GetLoadResponse) (run func(line stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.routers = []*pdpb.RouterReport{{GrpcAddr: pd.addr}, {GrpcAddr: l.Addr().String()}}
+	f.routers = []*pdpb.RouterReport{{GrpcAddr: pd.addr, NewestLevel: floor}, {GrpcAddr: l.Addr().String(), NewestLevel: floor}}
 	server := grpc.NewServer()
 	loadpb.RegisterLoadServer(server, f)
 	pdpb.RegisterDiscoveryServer(server, f)

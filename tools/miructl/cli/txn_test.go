@@ -44,7 +44,6 @@ func TestOnlyRiskyChangesAskForAConfirmation(t *testing.T) {
 			{"shard split 1", "", true, false},
 		} {
 			f := twoShards()
-			f.placement.hasTransactions = true
 			got := f.start(t).runTyping(c.typed, c.line)
 			if (got.code == 0) != c.sent || (len(f.placement.asked) > 0) != c.sent {
 				t.Errorf("%s, typing %q: sent %v, said %+v", c.line, c.typed, f.placement.asked, got)

@@ -7,8 +7,6 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
@@ -53,7 +51,7 @@ func awaitVerification(e *env, cmd *cobra.Command, req *pdpb.VerifyShardsRequest
 	err = e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		answer, err := pd.Placement().VerifyShards(ctx, req)
 		if err != nil {
-			return false, explainVerification(e, err)
+			return false, e.Explain(err)
 		}
 		req.SinceMs = answer.SinceMs
 		view = viewVerification(answer)
@@ -61,13 +59,6 @@ func awaitVerification(e *env, cmd *cobra.Command, req *pdpb.VerifyShardsRequest
 		return view.Shards == len(answer.Shards), nil
 	})
 	return view, err
-}
-
-func explainVerification(e *env, err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return exit.Refusal(errors.New("the cluster's release cannot verify or rebuild replicas: upgrade it"))
-	}
-	return e.Explain(err)
 }
 
 // verificationView sums up a verification, which reads each shard's replicas from disk and compares them. Shards that

@@ -45,7 +45,7 @@ func awaitRebuild(e *env, cmd *cobra.Command, req *pdpb.RebuildReplicaRequest) e
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		answer, err := pd.Placement().RebuildReplica(ctx, req)
 		if err != nil {
-			return false, exit.AfterEffect(explainVerification(e, err), req.Copy != 0)
+			return false, exit.AfterEffect(e.Explain(err), req.Copy != 0)
 		}
 		req.Copy = answer.Copy
 		say("waiting for a snapshot of another replica")

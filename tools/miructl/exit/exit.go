@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/miruvor/miruvor/internal/level"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -55,7 +56,7 @@ func codeOfCause(ctx context.Context, err error) int {
 		return CodeIncomplete
 	case errors.As(err, &down):
 		return CodeUnreachable
-	case errors.Is(err, client.ErrRefused), pdclient.Refused(err), errors.As(err, new(refusal)):
+	case errors.Is(err, client.ErrRefused), pdclient.Refused(err), errors.As(err, new(refusal)), errors.Is(err, level.ErrBelowFloor):
 		return CodeRefused
 	case errors.Is(err, client.ErrUnknown):
 		return CodeUnknown

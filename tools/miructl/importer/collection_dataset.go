@@ -11,7 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -82,10 +81,6 @@ func (s *Dataset) begin(key string, t collection.Type, expiryMs int64) *builder 
 func (b *builder) add(words ...string) error {
 	if excess := excessOf(b.piece.Type, words); excess != "" {
 		return uncarriable(fmt.Sprintf("%v with %s", b.piece.Type, excess))
-	}
-	if lacks := b.to.lacksLargeMembers; b.piece.Type != collection.List && len(words[0]) > collection.MaxShortName && lacks != nil && lacks() {
-		return uncarriable(fmt.Sprintf("%v with a field or member over %d KiB, which needs feature level %d",
-			b.piece.Type, collection.MaxShortName>>10, level.Large))
 	}
 	e := make(collection.Element, len(words))
 	for i, word := range words {

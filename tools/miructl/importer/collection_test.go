@@ -177,13 +177,3 @@ func TestNoBatchStartsAfterAnError(t *testing.T) {
 		}
 	})
 }
-
-func TestALargeMemberIsOmittedBelowItsLevel(t *testing.T) {
-	s := startRedis(t)
-	long := strings.Repeat("m", collection.MaxShortName+1)
-	s.do("sadd", "large", long)
-	s.do("sadd", "short", long[1:])
-	s.do("rpush", "list", long)
-	got := take(t, NewRedis(s.plain, Database{LacksLargeMembers: func() bool { return true }}), "")
-	got.expectOmitted(t, map[string]int64{"set with a field or member over 64 KiB, which needs feature level 12": 1})
-}

@@ -73,8 +73,6 @@ type Dataset struct {
 	keyPrefix  []byte
 	kindSuffix string
 
-	lacksLargeMembers, lacksBitmaps func() bool // see [Database]
-
 	libraries libraries
 	warnings  []string
 }

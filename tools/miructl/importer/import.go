@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
@@ -72,10 +71,6 @@ func (r Result) Check() error {
 	return r.shortfall
 }
 
-func (r *Import) isBelow(ctx context.Context, needed level.Level) bool {
-	return r.Cluster.LevelCheck(func(warning string) { r.Terminal.Warnf("%s", warning) })(ctx, needed)
-}
-
 // FindKeyspace looks up the import's destination namespace by name, and stores its details in r.Into and
 // database.Into. An import into database 0 of the root namespace needs no lookup, and so works even if no placement
 // driver is reachable.
@@ -94,9 +89,6 @@ func (r *Import) FindKeyspace(ctx context.Context, database *Database) error {
 		}
 		return err == nil
 	})
-	database.LacksLargeMembers = sync.OnceValue(func() bool { return r.isBelow(ctx, level.Large) })
-	database.LacksBitmaps = sync.OnceValue(func() bool { return r.isBelow(ctx, level.Bitmaps) })
-	database.HasFunctions = sync.OnceValue(func() bool { return !r.isBelow(ctx, level.Functions) && database.HasDatabases() })
 	if r.Into != (keyspace.Keyspace{}) {
 		if err := checkDatabases(); err != nil {
 			return err
@@ -165,17 +157,12 @@ func (r *Import) run(ctx context.Context, kv *client.Client, source Source) erro
 	return nil
 }
 
-// checkTarget fails if the cluster cannot hold the dataset's collections. Without --merge or --overwrite, it also
-// fails if a destination database already has keys under the imported prefix.
+// checkTarget fails if a destination database already has keys under the imported prefix, unless --merge or --overwrite is given.
 func (r *Import) checkTarget(ctx context.Context, target Target, dataset *Dataset) error {
 	for _, d := range dataset.Databases {
 		if err := r.checkEmpty(ctx, target, r.Into.Namespace.Database(d.Database)); err != nil {
 			return err
 		}
-	}
-	if dataset.Collections > 0 && r.isBelow(ctx, level.Collections) {
-		return exit.Refusal(fmt.Errorf("nothing was written: collections need feature level %d; upgrade the cluster, and see miructl cluster level",
-			level.Collections))
 	}
 	return nil
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -90,8 +88,6 @@ func (r *MirrorCheck) Run(ctx context.Context, source *Redis) (result MirrorResu
 	if err != nil {
 		return result, err
 	}
-	isBelow := r.Cluster.LevelCheck(func(warning string) { r.Terminal.Warnf("%s", warning) })
-	source.database.HasFunctions = sync.OnceValue(func() bool { return !isBelow(ctx, level.Functions) })
 	err = r.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		target := Target{Cluster: kv, Options: bulk.Options{Inflight: compareInflight, Timeout: r.Cluster.Timeout}}
 		mirror, err := OpenMirror(ctx, source, target, access.NamespaceOf(status.Namespace))

@@ -60,7 +60,7 @@ func (m *Mirror) librariesOfSource(ctx context.Context) (l sourceLibraries, err 
 	l.omitted = map[string]string{}
 	l.byName, err = ListLibraries(ctx, m.source.client)
 	for _, name := range slices.Sorted(maps.Keys(l.byName)) {
-		l.omitted[name] = l.carried.add(m.source.database, []byte(l.byName[name]))
+		l.omitted[name] = l.carried.add([]byte(l.byName[name]))
 	}
 	return l, m.source.explain(err)
 }

@@ -41,10 +41,6 @@ func TestAMirrorFindsAndRepairsEveryKindOfDifferenceInLibraries(t *testing.T) {
 	}
 	held := [][]byte{[]byte(same), []byte(libraryOf("changed", "1")), []byte(libraryOf("surplus", "1"))}
 	check[client.Write](t)(to.Put(t.Context(), key, rdb.EncodeLibraries(held)))
-	const low = "cannot be carried: library of functions below feature level 14; "
-	expect("changed " + low + "missing " + low + "surplus is not in Redis; ")
-
-	m.source.database = withFunctions(shop)
 	repair(expect("changed has other code than in Redis; missing is missing; surplus is not in Redis; "))
 
 	s.do("function", "flush")

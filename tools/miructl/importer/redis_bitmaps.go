@@ -5,18 +5,14 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // bitmapStepBytes is how much of a long string one GETRANGE reads. It is a multiple of a page.
 const bitmapStepBytes = 256 * collection.PageBytes
 
-var (
-	omittedBitmap = fmt.Sprintf("%s, which needs feature level %d", omittedValue, level.Bitmaps)
-	bitmapWarning = fmt.Sprintf("the source has strings of over %d MiB, which are copied as bitmaps: gRPC and HTTP read them only in parts, "+
-		"and GET reads up to %d MiB from feature level %d", collection.MaxValue>>20, collection.MaxLongString>>20, level.LongStrings)
-)
+var bitmapWarning = fmt.Sprintf("the source has strings of over %d MiB, which are copied as bitmaps: gRPC and HTTP read them only in parts, "+
+	"and GET reads up to %d MiB", collection.MaxValue>>20, collection.MaxLongString>>20)
 
 func isBitmap(length int64) bool {
 	return length > collection.MaxValue && length <= collection.MaxBitmap
@@ -24,10 +20,6 @@ func isBitmap(length int64) bool {
 
 // admitBitmap is like [Dataset.admit] for a string that is too long for a value.
 func (s *Dataset) admitBitmap(key string) bool {
-	if s.lacksBitmaps != nil && s.lacksBitmaps() {
-		s.omit(omittedBitmap, key)
-		return false
-	}
 	s.warn(bitmapWarning)
 	return s.admit(key, 0)
 }

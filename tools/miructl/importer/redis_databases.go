@@ -22,19 +22,17 @@ type Database struct {
 	OneNode bool
 	// InUse says that the import goes on if the server is written to. Each key is then still read as one version.
 	InUse bool
-	// HasDatabases reports whether the destination cluster supports databases other than 0. The answer matters only
-	// for an import without --db:
+	// HasDatabases reports whether the destination cluster supports databases other than 0. For an import
+	// without --db:
 	//   - If it is true, the source's other databases are copied too, and keep their numbers.
 	//   - If it is false, or HasDatabases is nil, those databases are skipped. The import's summary tells the user
 	//     so.
+	//
+	// Libraries of functions need it too, because their key has a reserved prefix.
 	HasDatabases func() bool
-	// LacksLargeMembers, if set, reports whether the cluster is known to be below level.Large.
-	LacksLargeMembers func() bool
-	// LacksBitmaps is the same for level.Bitmaps.
-	LacksBitmaps func() bool
-	// HasFunctions, if set, reports whether the cluster can hold libraries of functions.
-	HasFunctions func() bool
 }
+
+func (d Database) hasDatabases() bool { return d.HasDatabases != nil && d.HasDatabases() }
 
 // fate is what an import does with the keys of one of the source's databases.
 type fate int
@@ -48,7 +46,6 @@ const (
 // enterDatabase prepares the dataset for the keys of the source's database with the given number. leaveDatabase must
 // follow them.
 func (s *Dataset) enterDatabase(d Database, number int) fate {
-	s.lacksLargeMembers, s.lacksBitmaps = d.LacksLargeMembers, d.LacksBitmaps
 	switch {
 	case number == d.Number:
 		s.into = d.Into
@@ -57,7 +54,7 @@ func (s *Dataset) enterDatabase(d Database, number int) fate {
 			s.Ignored = append(s.Ignored, number)
 		}
 		return ignoredDatabase
-	case number < keyspace.Databases && d.HasDatabases != nil && d.HasDatabases():
+	case number < keyspace.Databases && d.hasDatabases():
 		s.into = d.Into.Namespace.Database(number)
 		s.kindSuffix = " in database " + strconv.Itoa(number)
 	default:

@@ -13,7 +13,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/rdb"
@@ -32,12 +31,10 @@ const maxLibraries = 128
 var inLua = regexp.MustCompile(`^#!(?i:lua)\s`)
 
 // add adds a library, or returns why a namespace cannot hold it.
-func (l *libraries) add(d Database, source []byte) (omitted string) {
+func (l *libraries) add(source []byte) (omitted string) {
 	const kind = "library of functions"
 	sources := append(slices.Clip(l.sources), bytes.Clone(source))
 	switch value := rdb.EncodeLibraries(sources); {
-	case d.HasFunctions == nil || !d.HasFunctions():
-		return fmt.Sprintf("%s below feature level %d", kind, level.Functions)
 	case !inLua.Match(source):
 		return kind + " not in Lua"
 	case len(sources) > maxLibraries || len(value) > command.MaxValue:
@@ -76,7 +73,9 @@ func (r *Redis) readLibraries(ctx context.Context, to *Dataset) error {
 }
 
 func (s *Dataset) addLibrary(d Database, name string, source []byte) {
-	if kind := s.libraries.add(d, source); kind != "" {
+	if !d.hasDatabases() {
+		s.omitted.Add("library of functions in a cluster with only database 0", name)
+	} else if kind := s.libraries.add(source); kind != "" {
 		s.omitted.Add(kind, name)
 	}
 }

@@ -18,7 +18,7 @@ func libraryOf(name, result string) string {
 }
 
 func withFunctions(into keyspace.Namespace) Database {
-	return Database{Into: into.Database(0), HasFunctions: func() bool { return true }}
+	return Database{Into: into.Database(0), HasDatabases: func() bool { return true }}
 }
 
 func TestLibrariesBecomeOneKeyOfTheNamespace(t *testing.T) {

@@ -108,7 +108,7 @@ func expectFilled(t *testing.T, got taken) {
 		t.Errorf("a distant expiry became %d", far)
 	}
 	got.expectOmitted(t, map[string]int64{
-		"key of database 3": 1, "library of functions below feature level 14": 1,
+		"key of database 3": 1, "library of functions in a cluster with only database 0": 1,
 		"empty key": 1, "key over 4 KiB": 1, "set with a field or member over 4 MiB": 5,
 	})
 }
@@ -128,7 +128,7 @@ func TestRedisIsReadOverTLSByAUserWhoCannotWrite(t *testing.T) {
 		t.Errorf("a prefix that looks like a pattern gives %v", got.keys)
 	}
 	got := take(t, NewRedis(s.secure, Database{Number: 3, Chosen: true}), "")
-	got.expectOmitted(t, map[string]int64{"library of functions below feature level 14": 1})
+	got.expectOmitted(t, map[string]int64{"library of functions in a cluster with only database 0": 1})
 	if got.Keys != 1 || string(got.keys["other"].Value) != "3" {
 		t.Errorf("database 3 gives %v", got.keys)
 	}
@@ -161,13 +161,4 @@ func TestOtherMastersOfARedisClusterAreReported(t *testing.T) {
 		t.Errorf("the list is %q", got.list)
 	}
 	take(t, NewRedis(s.plain, Database{OneNode: true}), "").expectOmitted(t, nil)
-}
-
-func TestBelowTheLevelOfBitmapsALongStringIsOmitted(t *testing.T) {
-	s := startRedis(t)
-	s.do("setrange", "bitmap", command.MaxValue, "x")
-	old := Database{LacksBitmaps: func() bool { return true }}
-	for _, source := range []Source{NewRedis(s.plain, old), fileOf(t, s.save(), old)} {
-		take(t, source, "").expectOmitted(t, map[string]int64{"value over 4 MiB, which needs feature level 14": 1})
-	}
 }

@@ -41,9 +41,6 @@ func (p *Playground) prepareDemo(ctx context.Context, pd *pdclient.Client) error
 	if p.reused && policy.GetEnabled() {
 		return nil // A restart must not add a login to a protected cluster.
 	}
-	if p.reused && policy.GetKeyspaces() == pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED {
-		return errors.New("the data is from an old release: run miructl cluster level raise, and start the playground again")
-	}
 	if err := awaitNamespaces(ctx, pd); err != nil {
 		return err
 	}

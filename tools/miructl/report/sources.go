@@ -32,8 +32,8 @@ type source struct {
 //  1. Through a router. This needs only an administrator's login, and works through a tunnel.
 //  2. From the process's main (gRPC) port. With TLS, miructl needs the certificate of a store, router or driver for
 //     this.
-//  3. From the process's metrics port. This works even if certificates have expired, or the process has an older
-//     release or is still starting.
+//  3. From the process's metrics port. This works even if certificates have expired, or the process is still
+//     starting.
 func (c *collector) sourcesOf(p process) (all []*source) {
 	call := func(ctx context.Context, conn *grpc.ClientConn, req *diagpb.GetPageRequest) ([]byte, error) {
 		resp, err := diagpb.NewDiagnosticsClient(conn).GetPage(ctx, req)

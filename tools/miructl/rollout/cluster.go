@@ -9,9 +9,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/level"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
@@ -23,10 +25,13 @@ const silentAfterMs = 5000
 // errLogin marks a failed login, and its text tells the user what to do. This error is never retried.
 var errLogin = errors.New("if the password of the user admin has changed, give it with --password-file, or update admin-password in the directory")
 
+// isFinal reports whether waiting cannot end an error.
+func isFinal(err error) bool { return errors.Is(err, errLogin) || errors.Is(err, level.ErrBelowFloor) }
+
 // Cluster is the interface through which a Rollout calls the placement drivers.
 type Cluster interface {
 	// Look returns the cluster's current state. It fails while the cluster is still being created, or while a new
-	// leader of the placement drivers is waiting for the stores to report.
+	// leader of the placement drivers is waiting for the stores to report. It refuses a cluster below the floor.
 	Look(ctx context.Context) (View, error)
 	SteerStore(ctx context.Context, request *pdpb.SteerStoreRequest) error
 	// GrantStop asks for the permission to stop a store. It fails unless every shard stays available without the
@@ -46,6 +51,9 @@ type Drivers func(ctx context.Context, call func(context.Context, *pdclient.Clie
 func (d Drivers) Look(ctx context.Context) (v View, err error) {
 	err = d(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
 		if v.Status, err = pd.ClusterStatus(ctx); err != nil {
+			return err
+		}
+		if err := admin.NeedsFloor.Check(v.Status); err != nil {
 			return err
 		}
 		if v.Status.Phase != "running" {

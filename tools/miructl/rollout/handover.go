@@ -2,9 +2,11 @@ package rollout
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/flagconfig"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 	"github.com/miruvor/miruvor/tools/miructl/checklist"
@@ -55,6 +57,9 @@ func (r *Rollout) learnSettings(ctx context.Context) error {
 	peers, err := r.peerSettings(ctx, s)
 	if ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if errors.Is(err, level.ErrBelowFloor) {
+		return err
 	}
 	if err != nil {
 		r.sayf("warning: a new daemon may lack its peers' settings, which miructl cluster check will show: %v", err)

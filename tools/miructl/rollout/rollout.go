@@ -109,14 +109,14 @@ func (r *Rollout) begin(ctx context.Context) (bundle.State, error) {
 // awaitEffect waits for a change to take effect in the cluster, by repeating the callback until it returns nil.
 //
 // If the administrator installs the configuration by hand, awaitEffect does not wait. It runs the callback once, and
-// saves any error in o.AwaitsBundles to show what is still missing. Only a failure to log in to the cluster is
-// returned as an error.
+// saves any error in o.AwaitsBundles to show what is still missing. Only an error that waiting cannot end is
+// returned.
 func (r *Rollout) awaitEffect(ctx context.Context, o *Outcome, effect func() error) error {
 	if r.Machines != nil {
 		return r.await(ctx, effect)
 	}
 	err := effect()
-	if errors.Is(err, errLogin) {
+	if isFinal(err) {
 		return err
 	}
 	if err != nil {
@@ -128,7 +128,7 @@ func (r *Rollout) awaitEffect(ctx context.Context, o *Outcome, effect func() err
 // await repeats a step until the step succeeds. It gives up after stallTimeout without progress.
 func (r *Rollout) await(ctx context.Context, step func() error) error {
 	err := r.retry(ctx, stallTimeout, step)
-	if err != nil && ctx.Err() == nil && !errors.Is(err, errLogin) {
+	if err != nil && ctx.Err() == nil && !isFinal(err) {
 		// Do not wrap the error with %w. If the cluster has refused this step, wrapping would make miructl exit with
 		// CodeRefused. That code promises that nothing has changed, but earlier steps may have changed the cluster.
 		return fmt.Errorf("no progress for %v: %s\nSee miructl cluster health, and repeat the command to go on", stallTimeout, err.Error())
@@ -152,7 +152,7 @@ func (r *Rollout) retry(ctx context.Context, timeout time.Duration, step func() 
 		if left := new(remaining); errors.As(err, left) && (least == 0 || left.count < least) {
 			advanced, least = time.Now(), left.count
 		}
-		if err == nil || errors.Is(err, errLogin) || time.Since(advanced) >= timeout {
+		if err == nil || isFinal(err) || time.Since(advanced) >= timeout {
 			return err
 		}
 		if time.Since(shown) >= progressInterval {

@@ -85,7 +85,7 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 	}
 	defer c.release(ctx, cut)
 	if len(cut.Positions) != 1 {
-		return errors.New("a router is too old for the cut of one shard: upgrade it")
+		return fmt.Errorf("the cut of one shard has %d positions", len(cut.Positions))
 	}
 	r := c.NextGate(c.newPrefix, loading)
 	r.VersionFloor = cut.Positions[0].Position.GetVersion()

@@ -10,7 +10,6 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
@@ -34,9 +33,8 @@ type Plan struct {
 	// FullKeyGrants and FullKeyClients use the old prefix, and so stop working.
 	FullKeyGrants  []string `json:"full_key_grants"`
 	FullKeyClients []string `json:"full_key_clients"`
-	// Excesses are the commands of the last day that a limit would refuse. They are complete only with KnowsExcesses.
-	Excesses      []Excess `json:"excesses"`
-	KnowsExcesses bool     `json:"knows_excesses"`
+	// Excesses are the commands of the last day that a limit would refuse.
+	Excesses []Excess `json:"excesses"`
 	// RangeUses are the calls of the last day that would involve every shard.
 	RangeUses []RangeUse `json:"range_uses"`
 	// KeyUses are those that use keys together as job queues do, and would involve several shards.
@@ -81,32 +79,18 @@ func MakePlan(ctx context.Context, c *admin.Cluster, status *pdpb.NamespaceStatu
 	if err != nil {
 		return Plan{}, err
 	}
-	lacksLevel, err := c.LacksLevel(ctx, level.Spread)
 	n := status.Namespace
 	other := slices.IndexFunc(policy.GetNamespaces(), func(o *pdpb.Namespace) bool { return o.Id != n.Id && o.Spreading != nil && !o.Removing })
 	switch {
-	case err != nil:
-		return Plan{}, err
 	case n.Removing:
 		return Plan{}, exit.Negative(admin.BeingRemoved(n))
-	case lacksLevel:
-		return Plan{}, exit.Refusal(fmt.Errorf("spreading a namespace needs feature level %d: see miructl cluster level", level.Spread))
 	case other >= 0:
 		return Plan{}, exit.Refusal(fmt.Errorf("one namespace is spread at a time: first finish miructl namespace spread %s", policy.Namespaces[other].Name))
 	}
-	lacksRanges, err := c.LacksLevel(ctx, level.Ranges)
-	if err != nil {
-		return Plan{}, err
-	}
-	p := planOf(status, policy, lacksRanges)
+	p := planOf(status, policy)
 	p.Limits = describeLimits(len(shards.Shards))
-	oldRouters, err := c.LacksLevel(ctx, ExcessesLevel)
-	p.KnowsExcesses = !oldRouters
-	return p, err
+	return p, nil
 }
-
-// ExcessesLevel proves that no router is too old to note every call that a limit would refuse.
-const ExcessesLevel = level.Ancestry
 
 func describeLimits(shards int) (lines []string) {
 	const boundBytes = 50 // of each bound, with the prefix of its namespace
@@ -130,7 +114,7 @@ func (p Plan) CheckRoom(ctx context.Context, c *admin.Cluster, status *pdpb.Name
 	return c.CheckRoom(ctx, admin.Growth{Layout: keyspace.Namespace{Name: p.Namespace, Spread: true}, Bytes: int64(p.Bytes)})
 }
 
-func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy, lacksRanges bool) Plan {
+func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy) Plan {
 	old := keyspace.Namespace{Name: status.Namespace.Name}
 	p := Plan{
 		Namespace: old.Name, Keys: status.Usage.GetKeys(), Bytes: status.Usage.GetStorageBytes(),
@@ -138,7 +122,7 @@ func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy, lacksRanges
 		AtSwitch: []string{
 			"requests wait, usually for less than a second; if the placement drivers fail just then, until one leads again",
 			"versions and ETags rise, so a WATCH or a write that compares an earlier one fails",
-			"a lock that is released by its version stays until its TTL, and older Go clients lose their registrations for a moment",
+			"a lock that is released by its version stays until its TTL",
 			"if the switch is interrupted, requests wait for 6 s or more, which can end locks and elections",
 			"Redis connections with subscriptions or tracking are closed, and watches start again with the state",
 			"open snapshots end, and a running import or export of the namespace fails",
@@ -152,10 +136,6 @@ func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy, lacksRanges
 		},
 		FullKeyGrants: []string{}, FullKeyClients: append([]string{}, status.Usage.GetFullKeyClients()...),
 		Excesses: []Excess{}, RangeUses: []RangeUse{}, KeyUses: []RangeUse{},
-	}
-	if lacksRanges {
-		p.Afterwards = append(p.Afterwards, fmt.Sprintf("until feature level %d, a call without a common {tag} takes 16,384 keys instead of 131,072, "+
-			"and writes 7.75 MiB in all; transactions over ranges and snapshots need that level too", level.Ranges))
 	}
 	p.addRecentCalls(status.Usage)
 	if status.IsolatedIn != nil {

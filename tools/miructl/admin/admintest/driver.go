@@ -17,7 +17,6 @@ import (
 const setting, defaultValue = "hot.floor", "1000"
 
 // Driver is a fake placement driver. It stores one setting and an access policy, which the router does not enforce.
-// Its feature level allows namespaces, but no eviction.
 type Driver struct {
 	pdpb.UnimplementedPDServer
 	pdpb.UnimplementedDiscoveryServer
@@ -40,7 +39,7 @@ func startDriver(t *testing.T, router string, policy *pdpb.AccessPolicy) *Driver
 		t.Fatal(err)
 	}
 	d := &Driver{
-		addr: l.Addr().String(), router: router, value: defaultValue, level: level.Namespaces, onChange: func(string) error { return nil },
+		addr: l.Addr().String(), router: router, value: defaultValue, level: level.Oldest, onChange: func(string) error { return nil },
 		policy: &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED},
 	}
 	proto.Merge(d.policy, policy)
@@ -85,14 +84,18 @@ func (d *Driver) Value() string {
 
 // Discover returns the addresses of the fake driver and of the router.
 func (d *Driver) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
-	return &pdpb.DiscoverResponse{Cluster: 1, Pds: []string{d.addr}, Routers: []*pdpb.RouterReport{{GrpcAddr: d.router}}}, nil
+	router := &pdpb.RouterReport{GrpcAddr: d.router, NewestLevel: uint32(level.Newest)}
+	return &pdpb.DiscoverResponse{Cluster: 1, Pds: []string{d.addr}, Routers: []*pdpb.RouterReport{router}}, nil
 }
 
 // ClusterStatus describes a cluster whose Raft logs are in memory.
 func (d *Driver) ClusterStatus(context.Context, *pdpb.ClusterStatusRequest) (*pdpb.ClusterStatusResponse, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return &pdpb.ClusterStatusResponse{Cluster: 1, Settings: &pdpb.ClusterSettings{}, Level: &pdpb.LevelStatus{Level: uint32(d.level)}}, nil
+	return &pdpb.ClusterStatusResponse{
+		Cluster: 1, Settings: &pdpb.ClusterSettings{}, ShardsTotal: 2,
+		Level: &pdpb.LevelStatus{Level: uint32(d.level), NewestLevel: uint32(level.Newest)},
+	}, nil
 }
 
 // ListStores lists no store.

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miructl/accessfile"
 	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
@@ -17,17 +16,6 @@ func pagesAndShop() *pdpb.AccessPolicy {
 	return &pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{
 		{Name: "pages", Quota: &pdpb.Quota{Keys: 5, Eviction: pdpb.Eviction_EVICTION_ALLKEYS_LRU}}, {Name: "shop"},
 	}}
-}
-
-func TestAClusterWithoutEvictionGetsACacheWithOnlyItsLimits(t *testing.T) {
-	policies := []*pdpb.AccessPolicy{pagesAndShop(), pagesAndShop()}
-	dropped := dropEviction(policies)
-	if len(dropped) != 1 || dropped[0].What != "eviction of namespace pages" || dropped[0].Outcome != backup.NotApplied {
-		t.Errorf("it reports %v", dropped)
-	}
-	if slices.ContainsFunc(policies, access.HasCache) || policies[0].Namespaces[0].Quota.Keys != 5 {
-		t.Errorf("it leaves %v", policies)
-	}
 }
 
 func TestOnlyAnExcludedNamespaceThatIsNoCacheIsALoss(t *testing.T) {

@@ -20,7 +20,6 @@
 //	a restore under another name                       restore_rename.go
 //	the checks of --replace; its steps                 replace.go; replace_steps.go
 //	what a restore does for an etcd; a replacement     restore_etcd.go; replace_etcd.go
-//	what a cluster at a low feature level goes without unstorable.go
 //	standby follow; its users; running in a pod        standby.go; standby_users.go; standby_keep_running.go
 //	the etcds of a standby                             standby_etcd.go
 //	standby promote and reload; cluster mode           standby_switch.go; mode.go

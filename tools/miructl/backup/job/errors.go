@@ -18,9 +18,6 @@ func backupError(err error) error {
 			return exit.Negative(err)
 		}
 	}
-	if errors.Is(err, backup.ErrLowLevel) {
-		return exit.Refusal(err)
-	}
 	if errors.Is(err, s3.ErrUnreachable) {
 		return exit.Unreachable(err)
 	}

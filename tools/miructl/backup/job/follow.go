@@ -208,7 +208,7 @@ func (r *Follow) report(ctx context.Context, s backup.Status) {
 }
 
 // reportIdle tells the placement driver that this process runs, although it has no new incremental backup. It ignores
-// a failure, because placement drivers up to release 0.5 refuse such a report.
+// a failure, which the report of the next incremental backup would log.
 func (r *Follow) reportIdle(ctx context.Context, s backup.Status) {
 	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
 	defer cancel()

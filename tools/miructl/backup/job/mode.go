@@ -139,6 +139,6 @@ func awaitReportedMode(ctx context.Context, c *admin.Cluster, terminal admin.Ter
 		}
 	})
 	if err != nil {
-		terminal.Warnf("cluster health may not show the mode %s yet: run miructl cluster mode when a placement driver runs and all routers are upgraded", mode)
+		terminal.Warnf("cluster health may not show the mode %s yet: run miructl cluster mode when a placement driver runs", mode)
 	}
 }

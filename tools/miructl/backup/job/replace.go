@@ -9,7 +9,6 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -71,9 +70,6 @@ func (r *Restore) replaceKeys(ctx context.Context, kv *client.Client) error {
 }
 
 func (r *Restore) checkReplacement(ctx context.Context, kv *client.Client) error {
-	if r.Options.LacksLevel(ctx, level.Spread) {
-		return fmt.Errorf("%w: --replace needs level %d; see miructl cluster level", backup.ErrLowLevel, level.Spread)
-	}
 	// This fails early if the user is no administrator, or a shard is down.
 	if _, err := kv.SetGate(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: r.Options.Selection.To.Prefix()}}); err != nil {
 		return err

@@ -191,7 +191,6 @@ func TestAReplacementIsRefusedBeforeAnyChange(t *testing.T) {
 		"leave out --replace": {&pdpb.Namespace{Name: "blog", Id: 1}, exit.CodeNo},
 		"is being removed":    {&pdpb.Namespace{Name: "shop", Id: 2, Removing: true}, exit.CodeNo},
 		"is being spread":     {&pdpb.Namespace{Name: "shop", Id: 2, Spreading: &pdpb.Spreading{Stage: access.Copying}}, exit.CodeNo},
-		"needs level 13":      {&pdpb.Namespace{Name: "shop", Id: 2}, exit.CodeRefused},
 	} {
 		r, to := newRestore(t, twoTenants(), &pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{c.own}})
 		r.Replace, r.Confirmed, r.Scope = true, true, Scope{Namespace: "shop", ToNamespace: "shop"}

@@ -179,7 +179,6 @@ func (r *Restore) prepare(ctx context.Context) (err error) {
 }
 
 func (r *Restore) restore(ctx context.Context) (err error) {
-	r.Options.LacksLevel = r.Cluster.LevelCheck(func(warning string) { r.Terminal.Warnf("%s", warning) })
 	r.report(r.Scope.leftOut...)
 	switch {
 	case r.NoKeys:

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -22,15 +21,12 @@ import (
 // exist yet, or it replaces another etcd.
 
 // planEtcds refuses the restore of a namespace that would break that rule. A restore of everything leaves out such keys.
-func (r *Restore) planEtcds(ctx context.Context, wanted []*pdpb.Namespace, listed *pdpb.ListNamespacesResponse) error {
+func (r *Restore) planEtcds(wanted []*pdpb.Namespace, listed *pdpb.ListNamespacesResponse) error {
 	s := &r.Scope
 	for _, n := range wanted {
 		present := admin.FindNamespace(listed, n.Name).GetNamespace()
 		if !n.Etcd && !present.GetEtcd() {
 			continue
-		}
-		if n.Etcd && r.Cluster.LevelCheck(func(string) {})(ctx, level.Etcd) {
-			return exit.Refusal(fmt.Errorf("nothing was restored: namespace %s is an etcd, which needs feature level %d; see miructl cluster level", n.Name, level.Etcd))
 		}
 		switch err := r.checkEtcd(n, present); {
 		case err == nil || r.NoKeys:

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
@@ -41,7 +40,6 @@ func TestNoRestoreLeavesAnEtcdIncompleteOrMixed(t *testing.T) {
 		{true, true, false, Scope{Prefix: "{__ns:shop", ToPrefix: "{__ns:shop"}, "the backup has no key"},
 	} {
 		r, to := newRestoreWithCut(t, CutOff, withEtcd(c.saved), withEtcd(c.own))
-		to.Driver.SetLevel(level.Etcd)
 		r.Replace, r.Confirmed, r.Scope = c.replace, true, c.scope
 		_, err := r.Run(t.Context())
 		admintest.ExpectExit(t, err, exit.CodeNo, c.want)
@@ -54,10 +52,6 @@ func TestNoRestoreLeavesAnEtcdIncompleteOrMixed(t *testing.T) {
 func TestARestoreOfEverythingReportsTheEtcdThatItLeavesOut(t *testing.T) {
 	r, to := newRestore(t, withEtcd(true), withEtcd(true))
 	_, err := r.Run(t.Context())
-	admintest.ExpectExit(t, err, exit.CodeRefused, "needs feature level 15")
-
-	to.Driver.SetLevel(level.Etcd)
-	_, err = r.Run(t.Context())
 	check(t, err)
 	admintest.ExpectExit(t, r.CheckComplete(), exit.CodeIncomplete, "keys of namespace shop")
 	expectCluster(t, to, "setting 7, keys [blog], namespaces [blog shop], users [ann@shop bob@blog]")
@@ -80,7 +74,6 @@ func TestAnEtcdThatIsCreatedWithoutItsKeysIsClosed(t *testing.T) {
 	}{"--no-keys": {withEtcd(true), true}, "no cut": {withEtcd(true), false}, "half restored": {halfRestored, false}} {
 		t.Run(name, func(t *testing.T) {
 			r, to := newRestoreWithCut(t, CutOff, c.saved, nil)
-			to.Driver.SetLevel(level.Etcd)
 			r.Users, r.NoKeys = true, c.noKeys
 			again := *r
 			result, err := r.Run(t.Context())
@@ -117,7 +110,6 @@ func TestABackupWithoutItsNamespacesShowsAnEtcdByItsHead(t *testing.T) {
 	whole, mixed := unlistedBackup(t, true), unlistedBackup(t, false)
 	restore := func(from backup.Location, own *pdpb.AccessPolicy, scope Scope, replace bool) (admintest.Cluster, error) {
 		to := admintest.New(t, own)
-		to.Driver.SetLevel(level.Etcd)
 		r := &Restore{Cluster: to.Admin, Terminal: &admintest.Terminal{}, Shortfalls: &exit.Shortfalls{}, From: from, At: backup.Latest}
 		r.Scope, r.Replace, r.Confirmed, r.IgnoreFreeSpace, r.Zone = scope, replace, true, true, time.UTC
 		_, err := r.Run(t.Context())
@@ -149,7 +141,6 @@ func TestAResumedRestoreKeepsNoRecordOfAnEtcdThatItHasLeftUnfinished(t *testing.
 	from, ctx := unlistedBackup(t, true), t.Context()
 	for _, scope := range []Scope{{}, {Namespace: "shop", ToNamespace: "shop"}} {
 		to := admintest.New(t, nil)
-		to.Driver.SetLevel(level.Etcd)
 		left := append(keyspace.EtcdPrefix("shop"), "kleft"...)
 		for _, key := range [][]byte{shopHead, left} {
 			_, err := to.Put(ctx, key, headAt(9))

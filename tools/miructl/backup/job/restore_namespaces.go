@@ -38,8 +38,8 @@ type Scope struct {
 	leftOut []backup.Change
 	// missing lists the namespaces that the restored keys or users need, and that the cluster lacks.
 	missing []*pdpb.Namespace
-	// obstacle is the reason why the cluster cannot have namespaces, such as a low feature level. It is empty if the
-	// cluster can have them.
+	// obstacle is the reason why the cluster cannot have namespaces, such as keys under a reserved prefix. It is empty
+	// if the cluster can have them.
 	obstacle string
 	// unrecorded collects the namespaces that appear in the prefixes of restored keys. It is used only if the
 	// backup has no list of namespaces.
@@ -115,7 +115,7 @@ func (r *Restore) planNamespaces(ctx context.Context) error {
 		}
 		target.Etcd = target.Etcd || access.Find(unlisted, s.Namespace) != nil
 	}
-	if err := r.planEtcds(ctx, wanted, listed); err != nil {
+	if err := r.planEtcds(wanted, listed); err != nil {
 		return err
 	}
 	if r.Replace {
@@ -255,18 +255,11 @@ func (r *Restore) checkNothingSelected() error {
 
 func (r *Restore) restoreNamespaces(ctx context.Context) error {
 	s := &r.Scope
-	if len(s.missing) > 0 && s.obstacle == "" {
-		dropped, err := dropUnstorable(ctx, r.Cluster, &pdpb.AccessPolicy{Namespaces: s.missing})
-		r.report(dropped...)
-		if err != nil && r.Options.DryRun {
-			return fmt.Errorf("cannot check whether the namespaces could be created: %w", err)
-		}
-		if err == nil && !r.Options.DryRun {
-			err = r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-				_, err := r.Cluster.ChangeAccess(ctx, pd, r.addMissing)
-				return err
-			})
-		}
+	if len(s.missing) > 0 && s.obstacle == "" && !r.Options.DryRun {
+		err := r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+			_, err := r.Cluster.ChangeAccess(ctx, pd, r.addMissing)
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("the keys are restored, but not their namespaces: %w\nRun the command again with --merge, as an administrator.", err)
 		}

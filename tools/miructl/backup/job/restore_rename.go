@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -33,12 +32,6 @@ func ordersPipelines(n *pdpb.Namespace) bool { return !n.GetSpread() || n.GetOrd
 // raiseVersions lifts all shards to the highest version of any shard and of the backup (B23). A restore that cannot
 // do that goes on, and says so.
 func (r *Restore) raiseVersions(ctx context.Context, kv *client.Client) error {
-	skipped := backup.Change{What: "raising the versions, which fencing numbers need", Outcome: backup.Skipped}
-	if r.Options.LacksLevel(ctx, level.Spread) {
-		skipped.Note = fmt.Sprintf("it needs feature level %d", level.Spread)
-		r.report(skipped)
-		return nil
-	}
 	_, err := bulk.Retry(ctx, bulk.Options{Patience: r.Options.Patience}, new(bulk.Progress), func() (uint64, error) {
 		highest, err := admin.HighestVersion(ctx, kv)
 		if err != nil || r.Options.DryRun {
@@ -47,8 +40,7 @@ func (r *Restore) raiseVersions(ctx context.Context, kv *client.Client) error {
 		return highest, admin.RaiseVersions(ctx, kv, max(highest, r.Options.Census.Version))
 	})
 	if failed, ok := errors.AsType[*client.Error](err); ok && failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED {
-		skipped.Note = "it needs the role admin"
-		r.report(skipped)
+		r.report(backup.Change{What: "raising the versions, which fencing numbers need", Outcome: backup.Skipped, Note: "it needs the role admin"})
 		return nil
 	}
 	return err

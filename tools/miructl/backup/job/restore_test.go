@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -168,15 +168,6 @@ func TestARestoreCreatesTheNamespacesThatOnlyKeysName(t *testing.T) {
 	expectCluster(t, to, "setting 7, keys [blog shop], namespaces [blog shop], users []")
 }
 
-func TestARestoreWithoutTheEvictionOfACacheIsIncomplete(t *testing.T) {
-	saved := twoTenants()
-	saved.Namespaces[0].Quota = &pdpb.Quota{Keys: 5, Eviction: pdpb.Eviction_EVICTION_ALLKEYS_LRU}
-	r, _ := newRestore(t, saved, nil)
-	_, err := r.Run(t.Context())
-	check(t, err)
-	admintest.ExpectExit(t, r.CheckComplete(), exit.CodeIncomplete, "eviction of namespace blog")
-}
-
 func TestARefusalAfterTheKeysDoesNotPromiseThatNothingChanged(t *testing.T) {
 	r, to := newRestore(t, twoTenants(), nil)
 	to.Driver.OnChange(func(string) error { return status.Error(codes.PermissionDenied, "no") })
@@ -184,14 +175,10 @@ func TestARefusalAfterTheKeysDoesNotPromiseThatNothingChanged(t *testing.T) {
 	admintest.ExpectExit(t, err, exit.CodeIncomplete, "the keys are restored, but not their namespaces")
 }
 
-func TestARestoreAsksTheDriverWhetherLargeMembersFit(t *testing.T) {
-	r, to := newRestore(t, nil, nil) // the fake driver reports the first level
-	from := admintest.New(t, nil)
-	check(t, from.Redis.SAdd(t.Context(), "jobs", strings.Repeat("j", 70_000)).Err())
-	r.From = backup.Directory(t.TempDir())
-	_, err := (&Create{Cluster: from.Admin, Terminal: r.Terminal, Shortfalls: r.Shortfalls, To: r.From, Cut: CutRequire}).Run(t.Context())
-	check(t, err)
-	_, err = r.Run(t.Context())
-	admintest.ExpectExit(t, err, exit.CodeRefused, "needs level 12")
+func TestARestoreIntoAClusterBelowTheFloorChangesNothing(t *testing.T) {
+	r, to := newRestore(t, nil, nil)
+	to.Driver.SetLevel(level.Oldest - 1)
+	_, err := r.Run(t.Context())
+	admintest.ExpectExit(t, err, exit.CodeRefused, "stop all processes")
 	expectCluster(t, to, untouched)
 }

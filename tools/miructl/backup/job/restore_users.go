@@ -30,10 +30,6 @@ func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backu
 	if err != nil {
 		return nil, err
 	}
-	dropped, err := dropUnstorable(ctx, r.Cluster, saved, &pdpb.AccessPolicy{Namespaces: r.Scope.missing})
-	if err != nil {
-		return nil, err
-	}
 	err = r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		var stop error
 		var sent bool
@@ -68,7 +64,7 @@ func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backu
 		}
 		return nil
 	})
-	return append(changes, dropped...), err
+	return changes, err
 }
 
 // savedUsers returns the access policy that is stored in the backup.

@@ -101,13 +101,3 @@ func (c *Create) checkLayouts(ctx context.Context, attached backup.Attachments, 
 	}
 	return lacks, nil
 }
-
-// dropSpreading reports nothing, because the namespaces work without these fields.
-func dropSpreading(policies []*pdpb.AccessPolicy) []backup.Change {
-	for _, p := range policies {
-		for _, n := range p.Namespaces {
-			n.Spreading, n.SpreadAtMs = nil, 0
-		}
-	}
-	return nil
-}

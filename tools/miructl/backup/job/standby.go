@@ -99,7 +99,6 @@ func (r *Standby) run(ctx context.Context, fn func(context.Context, *backup.Stan
 	o.Cluster, r.routers, r.advanced = cluster.String(), routers, time.Now()
 	o.CheckClock = func(ctx context.Context) error { return r.clock.check(ctx, r.Cluster) }
 	o.Log = func(message string) { r.Log.Warn(message) }
-	o.LacksLevel = r.Cluster.LevelCheck(o.Log)
 	return r.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		return fn(ctx, backup.NewStandby(kv, r.from, o))
 	})

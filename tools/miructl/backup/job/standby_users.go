@@ -32,10 +32,6 @@ func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, ph
 	if r.last.Reloading {
 		awaitReportedMode(ctx, r.Cluster, r.Terminal, pdpb.ModeStandby)
 	}
-	dropped, err := dropUnstorable(ctx, r.Cluster, saved)
-	if err != nil {
-		return fmt.Errorf("copy the users and namespaces: %w", err)
-	}
 	var changes []backup.Change
 	caller, err := callerOf(ctx, r.Cluster)
 	for complete := false; !complete && err == nil; {
@@ -46,7 +42,7 @@ func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, ph
 	if err != nil {
 		return fmt.Errorf("copy the users and namespaces: %w", err)
 	}
-	for _, c := range append(dropped, changes...) {
+	for _, c := range changes {
 		if phase == backup.Final && c.Outcome == backup.NotApplied && c.What != "user "+caller.User {
 			r.Log.Warn("not copied: "+c.What, "why", c.Note)
 		}
