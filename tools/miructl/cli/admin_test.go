@@ -29,6 +29,8 @@ type fakePlacement struct {
 	stopRemarks []string
 	// operators, if any, are the answers of ListOperators, one after the other.
 	operators []*pdpb.ListOperatorsResponse
+	// onRaise, if set, is called for each raise of the level.
+	onRaise func()
 }
 
 func (f *fakePlacement) SteerStore(_ context.Context, r *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error) {

@@ -70,8 +70,12 @@ func (e *env) announceRaise(cmd *cobra.Command, asks bool) error {
 
 // raiseLevel raises the cluster's feature level, and fails unless the cluster is at the newest level afterwards. That
 // final check is needed because a placement driver of an older release stops at the highest level that its release
-// knows, and still reports success.
+// knows, and still reports success. A raise to the floor succeeds too, because it is what a rolling upgrade needs.
 func (e *env) raiseLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client) error {
+	before, err := pd.ClusterStatus(ctx)
+	if err != nil {
+		return e.Explain(err)
+	}
 	if err := pd.Placement().RaiseLevel(ctx); err != nil {
 		return e.Explain(err)
 	}
@@ -80,7 +84,8 @@ func (e *env) raiseLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.C
 		return e.Explain(err)
 	}
 	view := viewLevel(status)
-	if err := e.show(cmd, view, view.show); err != nil || view.Level >= view.Newest {
+	reachedFloor := viewLevel(before).Level < level.Oldest && view.Level >= level.Oldest
+	if err := e.show(cmd, view, view.show); err != nil || view.Level >= view.Newest || reachedFloor {
 		return err
 	}
 	return raiseBlocked(cmp.Or(strings.Join(view.Blockers, "; "), "a process has started meanwhile: try again"))

@@ -11,10 +11,13 @@ import (
 )
 
 func (f *fakePlacement) RaiseLevel(context.Context, *pdpb.RaiseLevelRequest) (*pdpb.RaiseLevelResponse, error) {
+	if f.onRaise != nil {
+		f.onRaise()
+	}
 	return &pdpb.RaiseLevelResponse{}, f.fails
 }
 
-func TestARaiseSucceedsOnlyAtTheNewestLevel(t *testing.T) {
+func TestARaiseFailsIfTheClusterStaysBelowTheNewestLevel(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		const newest = uint32(level.Newest)
 		for _, c := range []struct {
@@ -33,6 +36,16 @@ func TestARaiseSucceedsOnlyAtTheNewestLevel(t *testing.T) {
 			if got := pd.start(t).run("cluster", "level", "raise"); got.code != c.code || !strings.Contains(got.err, c.says) {
 				t.Errorf("%v: exit code %d: %s", c.status, got.code, got.err)
 			}
+		}
+	})
+}
+
+func TestARaiseToTheFloorSucceedsUnderTheFloorsRelease(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		pd := clusterOf(belowFloor, floor, floor)
+		pd.placement.onRaise = func() { pd.status.Level.Level = floor }
+		if got := pd.start(t).run("cluster", "level", "raise"); got.code != 0 || pd.status.Level.Level != floor {
+			t.Errorf("%+v", got)
 		}
 	})
 }

@@ -23,7 +23,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -118,7 +117,6 @@ func newCluster(t *testing.T) cluster {
 	c := admintest.New(t, &pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{
 		{Name: "k8s", Id: 1, Etcd: true}, {Name: "shop", Id: 2}, {Name: "tiny", Id: 3, Etcd: true, Quota: &pdpb.Quota{StorageBytes: 10}},
 	}})
-	c.Driver.SetLevel(level.Oldest)
 	must[any](t)(c.SetEtcd(t.Context(), &kvpb.SetEtcdRequest{Namespace: "k8s", Create: true}))
 	return cluster{c, t, keyspace.EtcdPrefix("k8s")}
 }
