@@ -479,11 +479,8 @@
     - {call: connect, namespace: $user, database: 3}
     - {call: get, key: a, want: {value: new}}
 
-- name: the root has databases, and a router that does not know them is not used
+- name: the root has databases
   steps:
-    - {fault: old-routers, count: 2}
-    - {call: connect, database: 5, want: {error: refused UNIMPLEMENTED}}
-    - {fault: old-routers, count: 1}
     - {call: connect, database: 5}
     - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
     - {call: increment, key: "@n", delta: "1", want: {sum: "2"}}
@@ -1064,8 +1061,6 @@
     - {call: delete, key: "{@}c"}
     - {call: watch, prefix: "{@}", commits: true, token: $token}
     - {call: next, count: 1, want: {items: ["delete {@}c"]}}
-    - {fault: ignore-commits}
-    - {call: watch, prefix: "{@}", commits: true, want: {error: refused UNIMPLEMENTED}}
 
 - name: a watch of whole commits gets a large value that was replaced since
   steps:

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -41,12 +40,10 @@ type faultyRouters struct {
 	lostProbes   int
 	loginDelay   time.Duration
 	busyLast     bool
-	oldRouters   int
 	skewMs       int64
 	pauseStreams bool
 	dropTokens   bool
 	loseHistory  bool
-	noCommits    bool
 	streaming    *front // has the newest scan or watch
 	shared       bool   // a message had several requests
 	held         *heldAnswers
@@ -107,16 +104,12 @@ func (p *faultyRouters) arm(fault string, count int) bool {
 		p.lostProbes = count
 	case "busy-last-write": // of the next batch
 		p.busyLast = true
-	case "old-routers": // count routers are of a release that cannot select a namespace
-		p.oldRouters = count
 	case "skew": // the cluster's clock is count ms ahead
 		p.skewMs = int64(count)
 	case "pause-streams": // scans and watches pause after one message, until a cut
 		p.pauseStreams = true
 	case "drop-tokens": // watches get changes without tokens, until a cut
 		p.dropTokens = true
-	case "ignore-commits": // the routers are of a release that does not know whole_commits
-		p.noCommits = true
 	case "hang-streams": // the router of the scan or watch falls silent
 		p.streaming.setState(silent)
 	case "cut", "heal", "lose-history": // all connections break; with the last, the next watch with a token is refused
@@ -140,10 +133,6 @@ func (p *faultyRouters) locked(f func() bool) bool {
 // forward serves one call of any method.
 func (p *faultyRouters) forward(f *front, client grpc.ServerStream) error {
 	name, _ := grpc.MethodFromServerStream(client)
-	isOld := p.locked(func() bool { return slices.Contains(p.fronts[:p.oldRouters], f) })
-	if isOld && plainkeys.KVMethod(name) != name {
-		return grpcstatus.Error(codes.Unimplemented, "unknown service")
-	}
 	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.Replace(plainkeys.KVMethod(name)[1:], "/", ".", 1)))
 	if err != nil {
 		return err
@@ -354,9 +343,6 @@ func (c *proxiedCall) editReplies(m proto.Message) (pause bool) {
 	for _, response := range changes {
 		if c.dropTokens && response != nil {
 			response.ResumeToken = nil
-		}
-		if c.noCommits && response != nil {
-			response.WholeCommits = false
 		}
 	}
 	c.streaming = c.front

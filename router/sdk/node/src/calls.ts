@@ -140,13 +140,14 @@ export async function commit(
   const value = { compare, thenOps: writes.map(encodeTxnOp), quiet: true };
   const answer = await cluster.call("txn", { case: "txn", value }, writes.length > 0, deadline);
   if (answer.case !== "txn") throw mismatch();
-  const { succeeded, applied, refusal, answers, failedOp } = answer.value;
+  const { succeeded, applied, refusal, failedOp } = answer.value;
   if (!succeeded || applied || writes.length === 0) return succeeded;
-  const answered = answers[failedOp]?.is; // an older router ignores quiet
-  const cause = refusal ?? (answered?.case === "error" ? answered.value : undefined);
-  if (!cause) throw new FaultError("FAULT", "the router's response names no cause for the rollback of the transaction");
+  if (!refusal) {
+    throw new FaultError("FAULT", "the router's response names no cause for the rollback of the transaction");
+  }
+  const cause = fromDetail(refusal);
   const write = writes[failedOp];
-  throw write?.op === "increment" ? incrementFailure(toBytes(write.key), fromDetail(cause)) : fromDetail(cause);
+  throw write?.op === "increment" ? incrementFailure(toBytes(write.key), cause) : cause;
 }
 
 /** Makes a call that the stream does not carry, and retries it like a read. */

@@ -32,7 +32,6 @@ type Answer = pb.Response["answer"];
 export class Cluster {
   readonly session = new Session();
   readonly token: Token;
-  readonly #selection: Selection;
   readonly #timeoutMs: number;
   readonly #routers: Router[];
   readonly #small = new Window(limits.maxSmallCalls);
@@ -44,12 +43,12 @@ export class Cluster {
 
   constructor(routers: string | readonly string[], options: Options) {
     checkCredentials(options);
-    this.#selection = new Selection(options);
+    const selection = new Selection(options);
     this.token = new Token(options);
     this.#timeoutMs = positive("timeoutMs", options.timeoutMs ?? limits.timeoutMs, limits.maxTimerMs);
     this.#queueRoomBytes = positive("maxQueuedBytes", options.maxQueuedBytes ?? limits.maxQueuedBytes);
     this.#routers = parseAddresses(routers).map(
-      (address) => new Router(address, { ...options }, this.token, this.#selection, () => this.#onChange()),
+      (address) => new Router(address, { ...options }, this.token, selection, () => this.#onChange()),
     );
   }
 
@@ -71,7 +70,6 @@ export class Cluster {
       if (failure?.reason === "UNAUTHENTICATED" || failure?.reason === "PERMISSION_DENIED") throw failure;
       if (isUp) return;
     }
-    if (this.#selection.isSet && routers.every((r) => r.failure?.reason === "UNIMPLEMENTED")) throw routers[0]?.failure;
     const causes = routers.map((r) => r.failure?.detail ?? `${r.address} is silent`).join("; ");
     if (routers.every(isHopeless)) {
       throw new RefusedError("INVALID_ARGUMENT", `check the addresses and the TLS settings: ${causes}`);
@@ -115,13 +113,6 @@ export class Cluster {
       break;
     }
     return at(0);
-  }
-
-  /** Whether the router does not know a call, and another may. It adds the router to those that are too old. */
-  maySkip(router: Router, error: MiruvorError, tooOld: Set<Router>): boolean {
-    if (error.reason !== "UNIMPLEMENTED") return false;
-    tooOld.add(router);
-    return this.#routers.some((other) => other.isUp && !tooOld.has(other));
   }
 
   /** Yields the messages of a gRPC call of its own. An aborted signal throws its reason. */
@@ -236,9 +227,8 @@ export class Cluster {
 
 /** The attempts of a read that is a gRPC call of its own. */
 export class Retries {
-  #last?: { router: Router; token: string };
+  #token?: string; // of the last attempt
   #failures = 0;
-  readonly #tooOld = new Set<Router>();
 
   constructor(
     private readonly cluster: Cluster,
@@ -249,8 +239,9 @@ export class Retries {
 
   /** Begins an attempt. */
   pick(): Router {
-    this.#last = { router: this.cluster.pick(), token: this.cluster.token.value };
-    return this.#last.router;
+    const router = this.cluster.pick();
+    this.#token = this.cluster.token.value;
+    return router;
   }
 
   /** Grants the whole timeout again, after progress. */
@@ -261,13 +252,11 @@ export class Retries {
 
   /** Waits before the next attempt, or returns false if there is none. */
   async pauseAfter(error: MiruvorError): Promise<boolean> {
-    if (!this.#last) return false;
-    const { router, token } = this.#last;
+    if (this.#token === undefined) return false;
     const retried =
       isRetried(error) ||
       error.reason === this.also ||
-      this.cluster.maySkip(router, error, this.#tooOld) ||
-      (await this.cluster.replaceToken(error, token, this.deadline));
+      (await this.cluster.replaceToken(error, this.#token, this.deadline));
     return retried && pause(this.#failures++, this.deadline, error.retryAfterMs);
   }
 }

@@ -381,7 +381,7 @@ function explain(address: string, status: grpc.ServiceError): MiruvorError {
     case grpc.status.UNIMPLEMENTED:
       return new RefusedError(
         "UNIMPLEMENTED",
-        `${address} is not a router, or too old for this call or for the options namespace and database: see miructl cluster status`,
+        `${address} is not a router, or too old for this call: see miructl cluster status`,
       );
     case grpc.status.UNAUTHENTICATED:
     case grpc.status.PERMISSION_DENIED:

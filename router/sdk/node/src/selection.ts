@@ -30,7 +30,7 @@ export class Selection {
     this.isSet = namespace !== undefined || database !== undefined;
     if (fullKeys && this.isSet) throw new TypeError("give fullKeys, or a namespace and database, not both");
     if (fullKeys) this.metadata["miruvor-keys"] = "full";
-    // An older router would ignore the metadata and use the root, but it refuses an unknown service.
+    // A server that would ignore the metadata, and use the root, refuses this service.
     this.service = this.isSet ? "/miruvor.kv.v1.PlainKV/" : "/miruvor.kv.v1.KV/";
     if (this.isSet) this.metadata["miruvor-database"] = String(database ?? 0);
     if (namespace !== undefined) this.metadata["miruvor-namespace"] = namespace;

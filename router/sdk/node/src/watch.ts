@@ -3,13 +3,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { Cluster } from "./cluster.js";
-import { MiruvorError, mayPass, own, RefusedError } from "./errors.js";
+import { MiruvorError, mayPass, own } from "./errors.js";
 import * as pb from "./kv_pb.js";
 import * as limits from "./limits.js";
 import { type Bytes, toBytes } from "./ops.js";
 import { checkOptions, checkPrefix } from "./options.js";
 import { decodeRecord, type KeyValue } from "./results.js";
-import type { Router } from "./router.js";
 
 /** Selects one key, those with a prefix, or those from start to before end. Without any it selects all. */
 export interface WatchOptions {
@@ -113,26 +112,21 @@ abstract class Calls<T> {
   async *#run(marker: T[]): AsyncGenerator<T, void> {
     const { signal } = this.options;
     const deadline = this.cluster.deadline();
-    const tooOld = new Set<Router>();
     for (;;) {
       let cause = new MiruvorError("CONNECTION_LOST", "the router has ended the watch");
       const [token, router] = [this.cluster.token.value, this.cluster.pick()];
       try {
         const request = toBinary(pb.WatchRequestSchema, this.request);
-        let isConfirmed = !this.request.wholeCommits;
         for await (const encoded of this.cluster.stream(router, "Watch", request, "", signal)) {
           const message = fromBinary(pb.WatchResponseSchema, encoded);
-          isConfirmed ||= message.wholeCommits;
-          if (!isConfirmed) throw new RefusedError("UNIMPLEMENTED", `upgrade ${router.address} to watch whole commits`);
           this.#established = true;
-          tooOld.clear();
           yield* [...marker.splice(0), ...this.receive(message)];
         }
       } catch (error) {
         signal?.throwIfAborted();
         cause = own(error);
         const replaced = await this.cluster.replaceToken(cause, token, this.#established ? Infinity : deadline);
-        if (!replaced && !this.#mayRetry(cause, deadline) && !this.cluster.maySkip(router, cause, tooOld)) throw cause;
+        if (!replaced && !this.#mayRetry(cause, deadline)) throw cause;
       }
       if (cause.reason === "HISTORY_GONE") this.request.resumeToken = new Uint8Array();
       yield* this.interrupt(this.#beginOutage(cause));

@@ -442,18 +442,17 @@ test("a value that was left out is not empty", async (t) => {
   assert.throws(() => previous?.text, /left out/);
 });
 
-test("a commit throws its refusal, also if the router ignores quiet", async (t) => {
+test("a commit throws its refusal", async (t) => {
   const refusal = { kind: pb.Kind.REFUSED, reason: pb.Reason.OVERFLOW };
   const rollbacks: MessageInitShape<typeof pb.TxnResponseSchema>[] = [
     { succeeded: true, refusal, failedOp: 1 },
-    { succeeded: true, answers: [{}, { is: { case: "error", value: refusal } }], failedOp: 1 },
     { succeeded: true },
   ];
   const { kv } = await connectToFake(
     t,
     answerEach(() => ({ case: "txn", value: rollbacks.shift() ?? {} })),
   );
-  for (const reason of ["OVERFLOW", "OVERFLOW", "FAULT"]) {
+  for (const reason of ["OVERFLOW", "FAULT"]) {
     await assert.rejects(
       kv.transact((tx) => ["a", "b"].map((key) => tx.put(key, "v"))),
       { reason },
@@ -464,12 +463,11 @@ test("a commit throws its refusal, also if the router ignores quiet", async (t) 
 const watchResponse = (fields: MessageInitShape<typeof pb.WatchResponseSchema>) =>
   Buffer.from(toBinary(pb.WatchResponseSchema, create(pb.WatchResponseSchema, fields)));
 
-test("a watch drops a broken commit, and refuses an old router", async (t) => {
+test("a watch drops a broken commit", async (t) => {
   const changes = (...keys: string[]) => keys.map((key) => ({ key: Buffer.from(key), version: 1n }));
   const responses = [
     { wholeCommits: true, changes: changes("a") },
     { wholeCommits: true, changes: changes("a", "b"), resumeToken: Buffer.of(1) },
-    { changes: changes("a"), resumeToken: Buffer.of(2) },
   ];
   const { kv, watches } = await connectToFake(t, () => {});
   watches.on("call", (call: Watch) => {
@@ -481,7 +479,7 @@ test("a watch drops a broken commit, and refuses an old router", async (t) => {
     (await batches.next()).value?.events.map((e) => "record" in e && String(e.record.key)),
     ["a", "b"],
   );
-  await assert.rejects(batches.next(), { reason: "UNIMPLEMENTED" });
+  await batches.return();
 });
 
 test("an established watch can be ended before its first event", { timeout: 60_000 }, async (t) => {

@@ -120,12 +120,9 @@ async def commit(cluster: Cluster, compare: list[pb.Compare], writes: list[pb.Tx
     got = (await cluster.call("txn", request, bool(writes), deadline)).txn
     if not got.succeeded or got.applied or not writes:
         return got.succeeded
-    if got.HasField("refusal"):
-        refusal = from_detail(got.refusal)
-    elif got.failed_op < len(got.answers) and got.answers[got.failed_op].HasField("error"):
-        refusal = from_detail(got.answers[got.failed_op].error)  # an older router ignores quiet
-    else:
+    if not got.HasField("refusal"):
         raise FaultError("FAULT", "the router's response names no cause for the rollback of the transaction")
+    refusal = from_detail(got.refusal)
     if got.failed_op < len(writes) and (failed := writes[got.failed_op].write).HasField("increment"):
         raise increment_failure(failed.increment.key, refusal)
     raise refusal

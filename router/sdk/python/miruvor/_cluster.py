@@ -66,9 +66,6 @@ class Cluster:
                 raise failure
             if is_up:
                 return
-        too_old = [r.failure for r in self._routers if r.failure and r.failure.reason == "UNIMPLEMENTED"]
-        if self._credentials.selection.is_set and len(too_old) == len(self._routers):
-            raise too_old[0]
         causes = "; ".join(r.failure.message if r.failure else f"{r.address} is silent" for r in self._routers)
         if all(map(_is_hopeless, self._routers)):
             raise RefusedError("INVALID_ARGUMENT", f"check the addresses and the TLS settings: {causes}")
@@ -124,13 +121,6 @@ class Cluster:
                 self._turn += step
                 break
         return self._routers[self._turn % count]
-
-    def may_skip(self, router: Router, error: Error, too_old: set[Router]) -> bool:
-        """Whether the router does not know a call, and another may. It adds the router to those that are too old."""
-        if error.reason != "UNIMPLEMENTED":
-            return False
-        too_old.add(router)
-        return any(other.is_up and other not in too_old for other in self._routers)
 
     async def call(self, operation: str, request: pb.Request, writes: bool, deadline: float) -> pb.Response:
         """Returns the response to a request, which takes effect once if it writes."""
@@ -229,13 +219,11 @@ class Retries:
         self._deadline = deadline
         self._also = also  # a further reason that is retried
         self._failures = 0
-        self._too_old: set[Router] = set()
 
     def pick(self) -> Router:
         """Begins an attempt."""
         self._token = self._cluster.token.value
-        self._router = self._cluster.pick()
-        return self._router
+        return self._cluster.pick()
 
     def renew(self) -> None:
         """Grants the whole timeout again, after progress."""
@@ -247,9 +235,7 @@ class Retries:
         cluster = self._cluster
         if error.reason == "CLOSED":  # pick may have raised it
             return False
-        retried = (
-            is_retried(error) or error.reason == self._also or cluster.may_skip(self._router, error, self._too_old)
-        )
+        retried = is_retried(error) or error.reason == self._also
         if not retried and not await cluster.replace_token(error, self._token, self._deadline):
             return False
         self._failures += 1

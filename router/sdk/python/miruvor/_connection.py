@@ -315,8 +315,7 @@ def _explain(address: str, status: Any) -> Error:
                     return from_detail(detail.value)
     code = status.code().name
     if code == "UNIMPLEMENTED":
-        cause = "is not a router, or too old for this call or for the options namespace and database"
-        return RefusedError(code, f"{address} {cause}: see miructl cluster status")
+        return RefusedError(code, f"{address} is not a router, or too old for this call: see miructl cluster status")
     if code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
         return RefusedError(code, f"router {address}: {status.details()}")
     return UnknownOutcomeError("CONNECTION_LOST", f"router {address}: {status.details()}{_proxy_hint(address)}")

@@ -17,7 +17,7 @@ class Selection:
         if database is not None and (type(database) is not int or not 0 <= database < _DATABASES):
             raise ValueError(f"there is no database {database!r}: give a number from 0 to {_DATABASES - 1}")
         self.is_set = namespace is not None or database is not None
-        # An older router would ignore the metadata and use the root, but it refuses an unknown service.
+        # A server that would ignore the metadata, and use the root, refuses this service.
         self.service = "/miruvor.kv.v1.PlainKV/" if self.is_set else "/miruvor.kv.v1.KV/"
         self.metadata: dict[str, str] = {}
         if full_keys and self.is_set:

@@ -10,10 +10,9 @@ from typing import Generic, Literal, TypeVar
 
 from . import _limits, kv_pb2 as pb
 from ._cluster import Cluster
-from ._errors import Error, RefusedError, may_pass
+from ._errors import Error, may_pass
 from ._ops import Bytes, to_bytes
 from ._results import Record, decode_record
-from ._router import Router
 from ._stream import AsyncStream
 
 log = logging.getLogger("miruvor")
@@ -129,23 +128,17 @@ class _Calls(ABC, Generic[T]):
     async def batches(self) -> AsyncGenerator[list[T], None]:
         """Yields the items of each message."""
         deadline = self._cluster.deadline(None)
-        too_old: set[Router] = set()
         while True:
             token, router = self._cluster.token.value, self._cluster.pick()
             try:
                 with closing(await router.start("Watch", self._request.SerializeToString(), "")) as call:
-                    is_confirmed = not self._request.whole_commits
                     while (encoded := await call.read()) is not None:
                         message = pb.WatchResponse.FromString(encoded)
-                        if not is_confirmed and not message.whole_commits:
-                            raise RefusedError("UNIMPLEMENTED", f"upgrade {router.address} to watch whole commits")
-                        is_confirmed = self._established = True
-                        too_old.clear()
+                        self._established = True
                         yield self._receive(message)
                 cause = Error("CONNECTION_LOST", "the router has ended the watch")
             except Error as error:
-                retried = self._may_retry(error, deadline) or self._cluster.may_skip(router, error, too_old)
-                if not retried and not await self._replace_token(error, token, deadline):
+                if not self._may_retry(error, deadline) and not await self._replace_token(error, token, deadline):
                     raise
                 cause = error
             if cause.reason == "HISTORY_GONE":

@@ -503,10 +503,9 @@ class OnAFakeRouter(unittest.IsolatedAsyncioTestCase):
         self.addAsyncCleanup(server.stop, 0)
         return f"127.0.0.1:{port}"
 
-    async def test_a_commit_raises_its_refusal_also_if_the_router_ignores_quiet(self) -> None:
+    async def test_a_commit_raises_its_refusal(self) -> None:
         refusal = pb.ErrorDetail(kind=pb.KIND_REFUSED, reason=pb.REASON_OVERFLOW)
         quiet = pb.TxnResponse(succeeded=True, refusal=refusal, failed_op=1)
-        old = pb.TxnResponse(succeeded=True, answers=[pb.TxnAnswer(), pb.TxnAnswer(error=refusal)], failed_op=1)
 
         async def refuse(messages: AsyncIterator[bytes], _: object) -> AsyncIterator[bytes]:
             async for message in messages:
@@ -514,18 +513,17 @@ class OnAFakeRouter(unittest.IsolatedAsyncioTestCase):
                 yield pb.Responses(responses=responses).SerializeToString()
 
         kv = await self.connect(refuse)
-        for txn, reason in (quiet, "OVERFLOW"), (old, "OVERFLOW"), (pb.TxnResponse(succeeded=True), "FAULT"):
+        for txn, reason in (quiet, "OVERFLOW"), (pb.TxnResponse(succeeded=True), "FAULT"):
             with self.assertRaisesRegex(miruvor.Error, reason):
                 async with kv.begin() as tx:
                     tx.put("a", "v")
                     tx.put("b", "v")
 
-    async def test_a_watch_drops_a_broken_commit_and_refuses_an_old_router(self) -> None:
+    async def test_a_watch_drops_a_broken_commit(self) -> None:
         a, b = pb.Change(key=b"a", version=1), pb.Change(key=b"b", version=1)
         responses = [
             pb.WatchResponse(whole_commits=True, changes=[a]),
             pb.WatchResponse(whole_commits=True, changes=[a, b], resume_token=b"1"),
-            pb.WatchResponse(changes=[a], resume_token=b"2"),
         ]
 
         async def watch(*_: object) -> AsyncIterator[bytes]:
@@ -534,8 +532,6 @@ class OnAFakeRouter(unittest.IsolatedAsyncioTestCase):
         kv = await self.enterAsyncContext(miruvor.AsyncClient(await self.serve(stall, watch)))
         async with await kv.watch_commits() as batches:
             self.assertEqual([e.record and e.record.key for e in (await anext(batches)).events], [b"a", b"b"])
-            with self.assertRaisesRegex(miruvor.RefusedError, "UNIMPLEMENTED"):
-                await anext(batches)
 
     @unittest.skipIf([int(n) for n in grpc.__version__.split(".")[:2]] < [1, 57], "grpcio cannot shuffle addresses")
     async def test_clients_spread_over_the_addresses_of_a_name(self) -> None:
