@@ -87,8 +87,7 @@ type Source struct {
 
 // Dump reads a collection in pieces of consecutive elements, all from the same version of the key. It yields nothing
 // if the key is absent, or if [Client.Load] has not finished writing it. An error ends the iteration. A write to the
-// key during the dump causes [ErrChanged], unless [Source.Cut] selects a snapshot to read from. The cluster must be
-// at feature level 7 or higher.
+// key during the dump causes [ErrChanged], unless [Source.Cut] selects a snapshot to read from.
 func (c *Client) Dump(ctx context.Context, key []byte, from Source) iter.Seq2[Piece, error] {
 	return func(yield func(Piece, error) bool) {
 		request := &kvpb.DumpRequest{Key: key, CutToken: from.Cut, NoTouch: from.NoTouch}
@@ -204,7 +203,7 @@ type LoadOp struct {
 
 // BatchLoad writes chunks of many collections in one call, each as [Client.Load] would. It takes up to 1,024 keys and
 // 8 MiB, and returns one outcome for each key. It is not atomic, writes the chunks in any order, and does not retry a
-// chunk that has failed: the error is then [ErrPartial]. A router that is too old for this call answers UNIMPLEMENTED.
+// chunk that has failed: the error is then [ErrPartial].
 func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
 	request, err := c.batchLoadRequest(loads)
 	if err != nil {

@@ -6,9 +6,6 @@ import (
 	"iter"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -80,7 +77,7 @@ func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
 }
 
 // callUnary makes a unary gRPC call. It retries the call on other routers if the callback mayRepeat returns true for
-// the error, or if a router is too old to know the call.
+// the error.
 func (c *Client) callUnary(ctx context.Context, operation string, mayRepeat func(*Error) bool, call func(context.Context, kvpb.KVClient) error) error {
 	span := startSpan(ctx, operation)
 	defer span.end()
@@ -96,15 +93,9 @@ func (c *Client) callUnary(ctx context.Context, operation string, mayRepeat func
 			return nil
 		}
 		failed := p.attemptFailed(ctx, err)
-		if (!mayRepeat(failed) && !isOldRouter(failed.cause)) || !p.mayResume(ctx, failed, attempt) {
+		if !mayRepeat(failed) || !p.mayResume(ctx, failed, attempt) {
 			span.fail(failed)
 			return failed
 		}
 	}
-}
-
-// isOldRouter reports whether an error means that the router does not know the call. During an upgrade, another
-// router may already know it.
-func isOldRouter(err error) bool {
-	return status.Code(err) == codes.Unimplemented && kvpb.DetailOf(err) == nil
 }

@@ -10,12 +10,7 @@ import (
 // shards keep a history of the writes that follow, for some hours. [Client.CutChanges] uses that history to list what
 // changed between two snapshots.
 func (c *Client) CreateHeldCut(ctx context.Context) (Cut, error) {
-	cut, err := c.createCut(ctx, &kvpb.CreateCutRequest{HoldHistory: true})
-	if err == nil && len(cut.Positions) == 0 {
-		_ = c.ReleaseCut(ctx, cut.Token) // if this fails, the snapshot expires by itself
-		return Cut{}, failure(nil, kvpb.Reason_REASON_UNIMPLEMENTED, "the router is too old for a continuous backup: upgrade all routers")
-	}
-	return cut, err
+	return c.createCut(ctx, &kvpb.CreateCutRequest{HoldHistory: true})
 }
 
 // CutChanges returns a page of the records that were written to one shard between two cuts (consistent snapshots).

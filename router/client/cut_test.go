@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// The fake router knows no cuts, as those of releases 0.1 and 0.2.
-func TestAnOldRouterRefusesACutAndReturnsNoPresentKeysForIt(t *testing.T) {
+// The fake router knows no cuts.
+func TestAServerThatDoesNotKnowACallRefusesIt(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		d := newData()
 		d.Put("k", "present")
@@ -20,7 +20,7 @@ func TestAnOldRouterRefusesACutAndReturnsNoPresentKeysForIt(t *testing.T) {
 			failures = append(failures, err)
 		}
 		for _, err := range failures {
-			if len(failures) != 2 || err == nil || !strings.Contains(err.Error(), "refused UNIMPLEMENTED: the router is too old") {
+			if len(failures) != 2 || err == nil || !strings.Contains(err.Error(), "refused UNIMPLEMENTED: the server is not a router") {
 				t.Errorf("got %v", failures)
 			}
 		}

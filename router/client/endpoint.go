@@ -61,7 +61,7 @@ func newEndpoint(ctx context.Context, addr string, o Options, tokens *tokens, se
 	plain := o.Credentials.Info().SecurityProtocol == "insecure"
 	e := &endpoint{addr: addr, plain: plain, conn: conn, watches: watchStreams{dial: newConn, tokens: tokens}}
 	e.stream, err = callstream.New(callstream.Config{
-		Open:        func(ctx context.Context) (callstream.Wire, error) { return e.openStream(ctx, tokens, selection) },
+		Open:        func(ctx context.Context) (callstream.Wire, error) { return e.openStream(ctx, tokens) },
 		Alive:       func(ctx context.Context) error { return healthCheck(conn, e.streamChannel)(ctx) },
 		Conn:        conn,
 		ConnectWait: time.Second,
@@ -75,7 +75,7 @@ func newEndpoint(ctx context.Context, addr string, o Options, tokens *tokens, se
 	return e, nil
 }
 
-func (e *endpoint) openStream(ctx context.Context, tokens *tokens, selection *selection) (callstream.Wire, error) {
+func (e *endpoint) openStream(ctx context.Context, tokens *tokens) (callstream.Wire, error) {
 	channel, err := e.conn.Acquire(ctx)
 	if err != nil {
 		return nil, err
@@ -84,9 +84,6 @@ func (e *endpoint) openStream(ctx context.Context, tokens *tokens, selection *se
 		return nil, err
 	}
 	router := kvpb.NewKVClient(channel)
-	if err := selection.checkRouter(ctx, router); err != nil {
-		return nil, err
-	}
 	t := tokens.current.Load()
 	e.streamToken.Store(t)
 	e.streamChannel = channel

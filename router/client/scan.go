@@ -28,10 +28,10 @@ type Range struct {
 	// WithPieces, the scan fails at such a key with [ErrWrongType].
 	WithTypes bool
 	// WithPieces makes the scan return the elements of small collections in [Record.Piece]. That field stays nil if
-	// the collection is larger than about 4 KiB, if [Client.Load] is still writing it, or if the cluster is too old
-	// for this option. Read such a collection with [Client.Dump].
+	// the collection is larger than about 4 KiB, or if [Client.Load] is still writing it. Read such a collection with
+	// [Client.Dump].
 	WithPieces bool
-	// WithSizes makes the scan set [Record.Size]. It cannot be combined with Cut, and needs routers that know it.
+	// WithSizes makes the scan set [Record.Size]. It cannot be combined with Cut.
 	WithSizes bool
 	// Loose gives up the one state of a scan, which may then show a part of a transaction. In return it outlives the
 	// failure of a store, and may take any time. A key that exists throughout is still yielded exactly once.

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
-	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -82,8 +81,8 @@ func (s *selection) interceptStream(ctx context.Context, desc *grpc.StreamDesc, 
 
 // redirect makes a KV call use the selected namespace and database, by adding them to the gRPC metadata.
 //
-// It also changes the service name in "method" to an alias that only newer routers know. An old router then refuses
-// the call, instead of ignoring the metadata and using the wrong keys.
+// It also changes the service name in "method" to an alias. A server that would ignore the metadata then refuses
+// the call, instead of using the wrong keys.
 func (s *selection) redirect(ctx context.Context, method string) (context.Context, string) {
 	method, isKV := plainkeys.PlainMethod(method)
 	if !isKV {
@@ -96,47 +95,12 @@ func (s *selection) redirect(ctx context.Context, method string) (context.Contex
 	return ctx, method
 }
 
-// checkRouter fails if a router is too old to let clients select a namespace or database. The client then opens no
-// stream to that router, and uses other routers. Without this check, the old router would close the stream, and the
-// writes already sent on it would have an unknown outcome.
-func (s *selection) checkRouter(ctx context.Context, router kvpb.KVClient) error {
-	if s == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, dial.Timeout)
-	defer cancel()
-	if err := probe(ctx, router); isOldRouter(err) {
-		return tooOldForSelection(err)
-	}
-	return nil
-}
-
-// skipOldRouter makes a call move on from a router that is too old to support selecting a namespace or database. It
-// replaces that router's error with a temporary one. If no router has accepted the selection yet, it keeps the error,
-// because a retry might never succeed.
-func (s *selection) skipOldRouter(failed *Error, router *endpoint) *Error {
-	if s == nil || s.confirmed.Load() == nil || !isOldRouter(failed.cause) {
-		return failed
-	}
-	return failure(nil, kvpb.Reason_REASON_SHUTTING_DOWN, "router %s is unavailable: %s", router.addr, tooOldMessage)
-}
-
 // confirmSelection returns once a router has accepted the credentials and the selected namespace and database.
 func (c *Client) confirmSelection(ctx context.Context) error {
-	err := c.callUnary(ctx, "connect", resumable, probe)
-	if failed, ok := errors.AsType[*Error](err); ok && isOldRouter(failed.cause) {
-		return tooOldForSelection(failed.cause)
-	}
-	return err
+	return c.callUnary(ctx, "connect", resumable, probe)
 }
 
 func probe(ctx context.Context, router kvpb.KVClient) error {
 	_, err := router.BatchGet(ctx, &kvpb.BatchGetRequest{})
 	return err
-}
-
-const tooOldMessage = "the router is too old for the options Namespace and Database: upgrade it, or use full keys"
-
-func tooOldForSelection(cause error) error {
-	return failure(cause, kvpb.Reason_REASON_UNIMPLEMENTED, "%s", tooOldMessage)
 }

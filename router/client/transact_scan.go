@@ -12,8 +12,8 @@ import (
 // began. The commit fails if another writer has changed, removed or added a key in the range. That applies only as far
 // as the caller has read, so a scan with Limit 1 does not conflict with the tail of a queue.
 //
-// The commit is cheapest if the range lies within one {tag}, or in a namespace of one shard. It needs feature level
-// 14. A transaction may scan 4,096 separate ranges, or fewer if they span all shards of a large cluster. r cannot have
+// The commit is cheapest if the range lies within one {tag}, or in a namespace of one shard.
+// A transaction may scan 4,096 separate ranges, or fewer if they span all shards of a large cluster. r cannot have
 // StaleBy or Cut.
 func (tx *Tx) Scan(r Range) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {

@@ -125,8 +125,7 @@ func TestTransactReturnsTheRefusalOfAWrite(t *testing.T) {
 		f := start(t, newData())
 		kv := open(t, client.Options{}, f)
 		f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
-			refused := &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the key holds a hash")}}
-			rolledBack := &kvpb.TxnResponse{Succeeded: true, FailedOp: 1, Answers: []*kvpb.TxnAnswer{{}, refused}}
+			rolledBack := &kvpb.TxnResponse{Succeeded: true, FailedOp: 1, Refusal: kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the key holds a hash")}
 			return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: rolledBack}}, r.GetTxn() != nil
 		})
 		err := kv.Transact(t.Context(), func(tx *client.Tx) error {

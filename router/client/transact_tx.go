@@ -283,9 +283,6 @@ func (tx *Tx) send(t Txn) (held bool, err error) {
 // rollbackCause returns the refusal of the write that has rolled a commit back.
 func rollbackCause(got *kvpb.TxnResponse, writes []Op) error {
 	refusal := got.Refusal
-	if int(got.FailedOp) < len(got.Answers) { // an older router ignores quiet
-		refusal = cmp.Or(refusal, got.Answers[got.FailedOp].GetError())
-	}
 	if refusal == nil {
 		return failure(nil, kvpb.Reason_REASON_FAULT, "the router's response names no cause for the rollback of the transaction")
 	}

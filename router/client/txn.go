@@ -15,7 +15,7 @@ import (
 // Txn.Else run. Each operation sees the effects of the earlier ones.
 //
 // The keys may be in any shards. A transaction costs about half as much if its keys share a hash tag, as "{u1}:name"
-// and "{u1}:mail" do. Below feature level 6 they must share one, or the transaction fails with CROSS_SHARD.
+// and "{u1}:mail" do.
 type Txn struct {
 	If         []Comparison
 	Then, Else []Op
@@ -38,7 +38,7 @@ func Compare(key []byte, condition WriteOption) Comparison {
 // other has come. Without records, it tests that the range is empty. If the records fill r.Limit, keys behind the last
 // one do not matter.
 //
-// The transaction cannot have Txn.Else, and each record counts as one comparison. It needs feature level 14.
+// The transaction cannot have Txn.Else, and each record counts as one comparison.
 func CompareRange(r Range, records []Record) Comparison {
 	versions := make([]*kvpb.KeyVersion, len(records))
 	for i, record := range records {
@@ -99,7 +99,7 @@ type TxnOutcome struct {
 	Err    error
 }
 
-// Txn runs a transaction in one atomic step. The cluster must be at feature level 3 or higher.
+// Txn runs a transaction in one atomic step.
 //
 // A nil error means that every operation of one branch has succeeded. If a write rolls the transaction back, the error
 // is that write's refusal, or [ErrConditionFailed]. A get that fails, for example on a collection, rolls nothing back,

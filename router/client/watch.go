@@ -90,7 +90,7 @@ type Event struct {
 var ErrHistoryGone = errors.New("history gone")
 
 // Watch yields the changes of the selected keys, until ctx ends or the caller leaves its loop. Each change comes
-// once, and the changes of one key come in order. The cluster must be at feature level 5 or higher.
+// once, and the changes of one key come in order.
 //
 // Once a router has answered, the watch reconnects after any outage, however long. It logs each outage to
 // Options.Log, and also yields an event if Watch.ReportOutages is set.
@@ -140,7 +140,6 @@ type watcher struct {
 	established bool // set once a router has answered
 	ready       bool // set if EventReady has been yielded since the last EventReset
 	attempts    int  // failed attempts since the watch was last up to date
-	oldRouters  int  // attempts in a row whose router did not know whole commits
 
 	// After a reconnect, the router resends all changes since the last resume token. These maps let the watch skip
 	// the duplicates. For each key, they hold the newest version that has arrived since that token. "recent" covers
@@ -194,7 +193,7 @@ func (s *watcher) retry(ctx context.Context, attempt func() error) *Error {
 		if err == nil {
 			return nil
 		}
-		failed := s.client.selection.skipOldRouter(explainWatch(ctx, err), s.router)
+		failed := explainWatch(ctx, err)
 		s.client.tokens.replaceRefused(ctx, failed, s.token, time.Now().Add(s.client.options.Timeout))
 		if !s.mayRetry(ctx, failed) {
 			return failed
@@ -217,9 +216,6 @@ func (s *watcher) connect(ctx context.Context) error {
 	}
 	s.token = subscription.stream.token
 	first, err := subscription.receive(ctx)
-	if err == nil {
-		err = s.checkWholeCommits(first)
-	}
 	if err != nil {
 		subscription.close()
 		return err

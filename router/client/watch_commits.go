@@ -22,7 +22,7 @@ type Batch struct {
 
 // WatchCommits is like [Client.StartWatch], but yields whole commits, and omits no value. A cache that applies each
 // batch in one step never shows a part of a transaction whose keys share a {tag}, or lie in a namespace of one shard.
-// A transaction over several shards is one commit in each. The cluster must be at feature level 14 or higher.
+// A transaction over several shards is one commit in each.
 func (c *Client) WatchCommits(ctx context.Context, w Watch) (iter.Seq2[Batch, error], error) {
 	s := c.newWatcher(w)
 	s.request.WholeCommits = true
@@ -69,19 +69,4 @@ func (b *batcher) report(e Event, err error) bool {
 		return b.yield(Batch{}, err)
 	}
 	return b.yield(Batch{Events: []Event{e}, ResumeToken: bytes.Clone(b.request.ResumeToken)}, nil)
-}
-
-// checkWholeCommits refuses the first message of a call if the router has ignored the request for whole commits.
-// During an upgrade another router may know it, so the first refusals are temporary.
-func (s *watcher) checkWholeCommits(first *kvpb.WatchResponse) error {
-	if first.WholeCommits || !s.request.WholeCommits {
-		s.oldRouters = 0
-		return nil
-	}
-	s.oldRouters++
-	reason := kvpb.Reason_REASON_SHUTTING_DOWN
-	if s.oldRouters > 2*(len(s.client.routers)-1) {
-		reason = kvpb.Reason_REASON_UNIMPLEMENTED
-	}
-	return kvpb.Errorf(reason, "router %s is too old to watch whole commits: upgrade it", s.router.addr)
 }

@@ -21,9 +21,7 @@ func explainWatch(ctx context.Context, err error) *Error {
 		return explain(ctx, err)
 	case errors.Is(err, callstream.ErrClosed):
 		return closedClient()
-	case code == codes.Unimplemented:
-		return failure(err, kvpb.Reason_REASON_UNIMPLEMENTED, "the router does not know watches: upgrade it")
-	case code == codes.Unauthenticated, code == codes.PermissionDenied:
+	case code == codes.Unimplemented, code == codes.Unauthenticated, code == codes.PermissionDenied:
 		return explain(ctx, err)
 	}
 	return failure(err, kvpb.Reason_REASON_CONNECTION_LOST, "the stream broke: %s", status.Convert(err).Message())

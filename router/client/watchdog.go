@@ -63,17 +63,13 @@ func (p *watchdog) try(ctx context.Context, call func(context.Context, kvpb.KVCl
 // attemptFailed converts the gRPC error of the last attempt to an *Error. If the router has refused the token, it also
 // fetches a new token.
 func (p *watchdog) attemptFailed(ctx context.Context, err error) *Error {
-	failed := p.client.selection.skipOldRouter(explain(ctx, err), p.router)
+	failed := explain(ctx, err)
 	p.client.tokens.replaceRefused(ctx, failed, p.token, p.deadline(ctx))
 	return failed
 }
 
-// mayResume reports whether a failed call may be tried again. Before returning true, it sleeps for the backoff. If
-// the call failed because the router is too old, it does not sleep, so that another router is tried at once.
+// mayResume reports whether a failed call may be tried again. Before returning true, it sleeps for the backoff.
 func (p *watchdog) mayResume(ctx context.Context, failed *Error, attempt int) bool {
-	if isOldRouter(failed.cause) {
-		return attempt < 2*(len(p.client.routers)-1)
-	}
 	return resumable(failed) && backOff(ctx, attempt, p.deadline(ctx))
 }
 
@@ -88,8 +84,8 @@ func explain(ctx context.Context, err error) *Error {
 	if cause != nil {
 		return failure(cause, kvpb.Reason_REASON_DEADLINE, "the context ended during the call: %v", cause)
 	}
-	if isOldRouter(err) {
-		return failure(err, kvpb.Reason_REASON_UNIMPLEMENTED, "the router is too old for this call: upgrade it")
+	if status.Code(err) == codes.Unimplemented {
+		return failure(err, kvpb.Reason_REASON_UNIMPLEMENTED, "the server is not a router, or too old for this call: see miructl cluster status")
 	}
 	if status.Code(err) == codes.Unavailable {
 		return failure(err, kvpb.Reason_REASON_CONNECTION_LOST, "the stream broke: %s", status.Convert(err).Message())

@@ -14,8 +14,7 @@
 //
 // With [NewFairMutex], waiters form a queue, and each waiter writes a key of its own.
 //
-// Waiting uses [client.Client.Watch], which needs feature level 5. docs/guides/coordination.md describes the
-// behaviour in failures.
+// Waiting uses [client.Client.Watch]. docs/guides/coordination.md describes the behaviour in failures.
 //
 // Each claim, each waiter and each call of [Members] runs one goroutine. The only Miruvor package that coord imports
 // is the client.
