@@ -8,7 +8,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -81,19 +80,10 @@ func (r *Router) newNoticeHandler() func(*kvpb.Response) {
 	}
 }
 
-// keepLevel keeps the shards' feature level from falling while a new placement driver waits for their reports. Routers can
-// do without the requests of lower levels meanwhile, but not without those that reach a bitmap (C38, C44).
-func keepLevel(record *pdpb.AccessPolicy, old *access.Policy) {
-	if record != nil && old != nil && level.Of(old.Record().ShardsLevel) >= level.Bitmaps {
-		record.ShardsLevel = max(record.ShardsLevel, old.Record().ShardsLevel)
-	}
-}
-
 // onPolicy puts an access policy into effect, and logs when authentication is turned on or off.
 func (r *Router) onPolicy(record *pdpb.AccessPolicy) {
 	old, silence := r.guard.Policy(), r.guard.Age()
 	r.markMoved(record)
-	keepLevel(record, old)
 	r.guard.Enforce(record)
 	if r.redis != nil && record != nil {
 		r.redis.protocol.NoticePolicy(old, silence)

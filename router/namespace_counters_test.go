@@ -53,9 +53,8 @@ func countScans(h *livetest.Fixture, refusal *kvpb.Response) *atomic.Int64 {
 
 func TestTheSizeOfANamespaceTakesAScanOnlyWithoutCounters(t *testing.T) {
 	for name, refusal := range map[string]*kvpb.Response{
-		"with counters":   nil,
-		"below the level": routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the request needs feature level 9")),
-		"still counting":  {Answer: &kvpb.Response_Counters{Counters: &kvpb.CountersResponse{}}},
+		"with counters":  nil,
+		"still counting": {Answer: &kvpb.Response_Counters{Counters: &kvpb.CountersResponse{}}},
 	} {
 		for _, spread := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", spread ", spread), func(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	plans "github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -81,7 +80,7 @@ func openPort(t *testing.T, p *protocol.Protocol, o portOptions) *portScene {
 		return u
 	}
 	policy := &pdpb.AccessPolicy{
-		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, ShardsLevel: uint32(level.Newest),
+		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
 		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Etcd: true, Quota: o.quota}, {Name: "wiki", Id: 2}},
 		Users: []*pdpb.User{
 			user(&s.owner, &pdpb.User{Name: "owner", Namespace: "shop", Roles: []string{access.RoleAdmin}}),

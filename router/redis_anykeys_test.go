@@ -72,32 +72,3 @@ func TestRedisClientsNeverSeeAPartOfATransfer(t *testing.T) {
 		}
 	})
 }
-
-func TestRedisCommandsNeedTagsBelowTheLevelOfTransactions(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		h := livetest.Open(t, 8, router.Config{})
-		h.WithoutTransactions()
-		c := redistest.Dial(t, h.Router.RedisAddr())
-		for _, step := range []struct{ commands, want string }{
-			{"eval redis.call('incr','a')redis.call('incr','b') 0", "-CROSSSLOT"},
-			{"multi; incr a; incr b; exec", "-CROSSSLOT"},
-			{"msetnx a 1 b 1 c 1 d 1", "-CROSSSLOT"},
-			{"rename a b", "-CROSSSLOT"},
-			{"exists a b c d", "-CROSSSLOT"},
-			{"mset a 1 b 2 {a}c 3", "-CROSSSLOT"},
-			{"exists a {a}c", ":0"},
-			{"mset a 1 {a}c 3", "+OK"},
-			{"eval return(redis.call('exists','a','{a}c')) 0", ":2"},
-			{"multi; incr a; incr {a}c; exec", "*2\r\n:2\r\n:4"},
-			{"del a {a}c", ":2"},
-		} {
-			var got string
-			for command := range strings.SplitSeq(step.commands, "; ") {
-				got = c.Do(strings.Fields(command)...)
-			}
-			if !strings.HasPrefix(got, step.want) {
-				t.Errorf("%s: %q, want %q", step.commands, got, step.want)
-			}
-		}
-	})
-}

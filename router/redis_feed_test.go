@@ -19,9 +19,17 @@ import (
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
+// openEditable starts a router that serves CONFIG SET.
+func openEditable(t *testing.T, shards int) *livetest.Fixture {
+	h := &livetest.Fixture{Cluster: routertest.New(t, 3, shards)}
+	h.Serve(t, router.Config{Placement: &livetest.EditablePolicy{Placement: routertest.Placement{Cluster: h.Cluster}}, DefaultTimeout: time.Minute})
+	waittest.UntilNil(t, "the router is ready", h.Router.Ready)
+	return h
+}
+
 // twoRedisRouters returns the Redis addresses of two routers of one cluster.
 func twoRedisRouters(t *testing.T) (first, second string) {
-	a := livetest.Open(t, 4, router.Config{DefaultTimeout: time.Minute})
+	a := openEditable(t, 4)
 	b := &livetest.Fixture{Cluster: a.Cluster}
 	b.Serve(t, router.Config{Placement: routertest.Placement{Cluster: a.Cluster}, DefaultTimeout: time.Minute})
 	waittest.Until(t, "the second router is ready", func() bool { return b.Router.Ready() == nil })
@@ -172,22 +180,43 @@ func TestInvalidationsMatchRedis(t *testing.T) {
 	}
 }
 
-func TestTrackingOptionsAndTheSettingMatchRedis(t *testing.T) {
+func TestTheSettingOfEventsMatchesRedis(t *testing.T) {
+	slowtest.Skip(t)
+	redis := redistest.Dial(t, redistest.Redis70(t))
+	random := chooser{rand.New(rand.NewPCG(1, 0))}
+	for range 30 { // A router allows only ten changes at once.
+		t.Run("", func(t *testing.T) {
+			redis.Do("config", "set", "notify-keyspace-events", "")
+			ours := redistest.Dial(t, openEditable(t, 1).Router.RedisAddr())
+			for range 10 {
+				classes := `""`
+				for range random.IntN(3) {
+					classes = strings.Trim(classes, `"`) + random.pick("A", "K", "E", "g", "$", "x", "e", "n", "m", "lshztd", "q")
+				}
+				commands := "config set notify-keyspace-events " + classes + random.pick("", "", " x", " x y", " notify-keyspace-events A") +
+					"\nconfig get notify-keyspace-events"
+				if got, want := converse(ours, commands), converse(redis, commands); !slices.Equal(got, want) {
+					t.Fatalf("after %q: got\n%q, want\n%q", commands, got, want)
+				}
+			}
+		})
+	}
+}
+
+func TestTrackingOptionsMatchRedis(t *testing.T) {
 	slowtest.Skip(t)
 	conns := []*redistest.Conn{redistest.Dial(t, redistest.Redis70(t)), redistest.Dial(t, livetest.Open(t, 1, router.Config{}).Router.RedisAddr())}
 	random := chooser{rand.New(rand.NewPCG(1, 0))}
 	flags := regexp.MustCompile(` flags=\w+| redir=-?\d+`)
 	for range 1500 {
-		options, classes := "", `""`
+		options := ""
 		for range random.IntN(3) {
 			options += " " + random.pick("bcast", "BCAST", "optin", "optout", "noloop", "prefix a", "bcast prefix ab", "bcast prefix b", "prefix",
 				"redirect SELF", "redirect 999999", "redirect x", "x")
-			classes = strings.Trim(classes, `"`) + random.pick("A", "K", "E", "g", "$", "x", "e", "n", "m", "lshztd", "q")
 		}
 		commands := random.pick("client tracking on"+options, "client tracking "+random.pick("on", "off", "x")+options,
 			"client caching "+random.pick("yes", "no", "x"), random.pick("hello 2", "hello 3", "reset", "client tracking"),
-			"config set notify-keyspace-events "+classes+random.pick("", "", " x", " x y", " notify-keyspace-events A"),
-		) + "\nclient trackinginfo\nclient getredir\nconfig get notify-keyspace-events\nclient trackinginfo"
+		) + "\nclient trackinginfo\nclient getredir"
 		var got [2]string
 		for i, c := range conns {
 			id := strings.Trim(c.Do("client", "id"), ":\r\n")

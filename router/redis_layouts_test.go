@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
@@ -142,7 +141,7 @@ func serveLayouts(t *testing.T, shards int) *livetest.Fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	policy := &pdpb.AccessPolicy{Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, ShardsLevel: uint32(level.Newest)}
+	policy := &pdpb.AccessPolicy{Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED}
 	for _, l := range layouts {
 		user := &pdpb.User{Name: l.user(), Namespace: l.namespace.GetName(), Roles: []string{access.RoleAdmin}, Passwords: []*pdpb.Secret{secret}}
 		policy.Users = append(policy.Users, user)

@@ -168,7 +168,7 @@ func TestTheCredentialsOfANamespaceSufficeForASnapshot(t *testing.T) {
 	})
 }
 
-func TestAnOldStoreRefusesASnapshot(t *testing.T) {
+func TestAStoreThatDoesNotKnowAStepEndsASnapshot(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 3, router.Config{})
 		h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -177,7 +177,7 @@ func TestAnOldStoreRefusesASnapshot(t *testing.T) {
 		})
 		for _, prefix := range []string{"{a}", "a"} {
 			_, err := h.KV.CreateSnapshot(t.Context(), &kvpb.CreateSnapshotRequest{Prefix: []byte(prefix)})
-			if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNIMPLEMENTED || !strings.Contains(err.Error(), "upgrade all stores") {
+			if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNIMPLEMENTED || !strings.Contains(err.Error(), "does not know the step") {
 				t.Errorf("of %q: %v", prefix, err)
 			}
 		}

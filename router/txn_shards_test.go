@@ -280,19 +280,6 @@ func TestAStoppingRouterLeavesNoOpenTransaction(t *testing.T) {
 	})
 }
 
-func TestBelowLevel6ATransactionNeedsOneTag(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		b := openBank(t, router.Config{})
-		b.WithoutTransactions()
-		for _, to := range []string{b.to, "{" + b.from + "}"} {
-			_, err := b.KV.Txn(t.Context(), transferOf(b.from, to))
-			if apart := to == b.to; apart != (kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_CROSS_SHARD) || apart == (b.Applied(to) == 1) {
-				t.Errorf("to %s: %v", to, err)
-			}
-		}
-	})
-}
-
 func TestRightsAreCheckedForAllKeysBeforeTheFirstStep(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		token, secret := access.NewToken("ci")

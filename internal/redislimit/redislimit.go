@@ -4,7 +4,7 @@
 // their own.
 //
 // A refusal names its limit where it is made (L15): an error by [Limit.Errorf] or [Limit.Wrap], and an ErrorDetail by
-// [Limit.Detail] or [Limit.Mark]. [Of] reads the name. Only older stores and feature levels need [OfOlder].
+// [Limit.Detail] or [Limit.Mark]. [Of] reads the name.
 //
 // The package has no state, and imports only protocols.
 package redislimit

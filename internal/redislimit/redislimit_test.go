@@ -30,20 +30,6 @@ func TestALimitSurvivesWrappingAndGRPC(t *testing.T) {
 	}
 }
 
-func TestTheTextsOfOlderStoresAreRecognized(t *testing.T) {
-	for text, want := range map[string]Limit{
-		"ERR the request needs feature level 12, and shard 3 is at level 10: `miructl cluster level` shows what blocks the raise": Level,
-
-		"ERR a read of one moment has 20000 keys; at most 16384": Request,
-		"ERR the value would exceed 4194304 bytes":               Value,
-		"ERR unknown command 'the value has 1 bytes'":            "",
-	} {
-		if got := OfOlder(text); got != want {
-			t.Errorf("%q is at %q, want %q", text, got, want)
-		}
-	}
-}
-
 func TestTheManualExplainsEachLimit(t *testing.T) {
 	page, _ := os.ReadFile("../../docs/operations/troubleshooting.md")
 	for _, limit := range All() {

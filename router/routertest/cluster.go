@@ -30,9 +30,6 @@ type Cluster struct {
 	lastID ident.ShardID
 	script Script
 	hints  bool
-	// oneHashOnly makes the shards refuse any transaction whose keys have different hashes, as real shards do below
-	// feature level 6.
-	oneHashOnly bool
 	// requests counts the requests that each store has received.
 	requests map[ident.StoreID]int
 	// waits holds a cancel function for each request that is waiting for a key to change, by the wait's ID.

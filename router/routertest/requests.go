@@ -56,9 +56,6 @@ func (c *Cluster) execute(store ident.StoreID, s *shard, r *kvpb.Request) *kvpb.
 	if refusal := c.unavailable(store, s, r); refusal != nil {
 		return Refuse(refusal)
 	}
-	if c.oneHashOnly && needsTransactions(r) {
-		return Refuse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the command needs a higher feature level than shard %d has", s.id))
-	}
 	if key := s.foreignKey(r); key != nil {
 		return Refuse(kvpb.Detail(kvpb.Reason_REASON_FAULT, "the router sent the key %q to shard %d, which does not own it", key, s.id))
 	}

@@ -6,21 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/shard/request"
 )
-
-// WithoutTransactions makes all shards refuse the requests of cross-shard transactions, as shards below feature level
-// 6 do.
-func (c *Cluster) WithoutTransactions() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.oneHashOnly = true
-}
-
-func needsTransactions(r *kvpb.Request) bool {
-	kind := request.KindOf(r)
-	return kind == request.LargeTxn || kind == request.Fetch || request.NeedsSync(r) || request.Resolves(r)
-}
 
 // OpenTxns counts the transaction state that the shards still hold. The first result is the number of prepared
 // transactions, summed over all shards. The second is the number of stored commit decisions.

@@ -126,9 +126,6 @@ func (r Reply) Err() error {
 	if len(suffix) > 0 {
 		return redislimit.Limit(suffix[1:]).Wrap(&Refusal{Reason(suffix[0]), text})
 	}
-	if limit := redislimit.OfOlder(text); limit != "" {
-		return limit.Wrap(&Refusal{TooLarge, text})
-	}
 	if text == LoadingText { // as a shard below level.NamedLimits replies
 		return errLoading
 	}

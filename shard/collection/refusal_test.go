@@ -22,8 +22,8 @@ func TestAnErrorReplyNamesItsLimitOnlyFromLevel14(t *testing.T) {
 		if !bytes.Equal(older.Reply, plain.Reply()) || string(newer.Reply) != string(plain.Reply())+"\x02"+string(limit) {
 			t.Errorf("%s: the replies are %q and %q", op.Code, older.Reply, newer.Reply)
 		}
-		if redislimit.Of(older.Reply.Err()) != limit || older.Reply.Checksum() != newer.Reply.Checksum() {
-			t.Errorf("%s: the older reply has another limit or checksum", op.Code)
+		if older.Reply.Checksum() != newer.Reply.Checksum() {
+			t.Errorf("%s: the older reply has another checksum", op.Code)
 		}
 	}
 }

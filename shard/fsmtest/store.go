@@ -189,6 +189,9 @@ func (s *Store) records(r *kvpb.ScanPageRequest, frozenMs uint64) iter.Seq[*kvpb
 			invariant.NoError(err, "read the chunks of a string")
 			record := &kvpb.Record{Key: bytes.Clone(keys.UserKey(it.Key())), Version: stored.Version, ExpiryMs: stored.Expiry}
 			record.Type = kvpb.ValueType(stored.Type)
+			if r.WithSizes && !stored.IsCollection() {
+				record.Size = uint64(len(record.Key) + stored.Len())
+			}
 			if !r.KeysOnly && (!stored.IsHead() || r.WithHeads) {
 				record.Value = bytes.Clone(stored.Value)
 			}

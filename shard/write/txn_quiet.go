@@ -43,9 +43,6 @@ func FromOneShard(txn *kvpb.TxnRequest, r *kvpb.Response) *kvpb.Response {
 	if large := r.GetLargeTxn(); large != nil {
 		r.Answer = &kvpb.Response_Txn{Txn: large.Txn}
 	}
-	if d := LacksRanges(r.GetError()); d != nil && HasRanges(txn) {
-		return kvpb.ErrorResponse(d)
-	}
 	if txn.GetQuiet() && r.GetTxn() != nil {
 		Silence(txn, r.GetTxn())
 	}

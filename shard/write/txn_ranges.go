@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -116,18 +115,4 @@ func appendComparisons(to []command.Command, compares []*kvpb.Compare) []command
 		counts = append(counts, command.Command{Kind: command.CompareCount, Key: start, Value: end, Number: int64(len(r.Records))})
 	}
 	return append(to, counts...)
-}
-
-// LacksRanges takes a shard's error for a valid transaction with a range. If the shard cannot compare ranges, it returns
-// the refusal for the client, and otherwise nil.
-//
-// A store that does not know ranges sees a comparison without a key, and finds the transaction invalid.
-func LacksRanges(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
-	if d.IsOutcome() || (d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED && d.GetReason() != kvpb.Reason_REASON_INVALID_ARGUMENT) {
-		return nil
-	}
-	refusal := redislimit.Level.Detail(
-		"comparing a range needs feature level %d, which shard %d lacks; nothing was written: %s", level.Ranges, d.Shard, level.Remedy)
-	refusal.Shard, refusal.Store = d.Shard, d.Store
-	return refusal
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/routertest"
@@ -27,6 +28,38 @@ func (p FixedPolicy) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.
 // EditAccess refuses every edit.
 func (FixedPolicy) EditAccess(context.Context, func(*pdpb.AccessPolicy) error) (uint64, error) {
 	return 0, status.Error(codes.Unimplemented, "the policy is fixed")
+}
+
+// EditablePolicy is a placement driver for one router, whose policy that router may edit. The policy begins without users.
+type EditablePolicy struct {
+	routertest.Placement
+
+	mu      sync.Mutex
+	policy  *pdpb.AccessPolicy
+	enforce func(*pdpb.AccessPolicy)
+}
+
+// WatchRoutesAndAccess sends the policy and then the routes.
+func (p *EditablePolicy) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
+	p.mu.Lock()
+	p.policy, p.enforce = &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED}, enforce
+	enforce(p.policy)
+	p.mu.Unlock()
+	return p.WatchRoutes(ctx, apply)
+}
+
+// EditAccess changes the policy, and sends it to the router.
+func (p *EditablePolicy) EditAccess(_ context.Context, edit func(*pdpb.AccessPolicy) error) (uint64, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	next := proto.CloneOf(p.policy)
+	if err := edit(next); err != nil {
+		return 0, err
+	}
+	next.Revision++
+	p.policy = next
+	p.enforce(next)
+	return next.Revision, nil
 }
 
 // ListingPlacement is a fake placement driver that keeps a list of the routers that attach to it. It sends that list

@@ -287,13 +287,8 @@ func (m *Maker) explain(last *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	}
 	var d *kvpb.ErrorDetail
 	switch last.Reason {
-	case kvpb.Reason_REASON_SHUTTING_DOWN:
+	case kvpb.Reason_REASON_SHUTTING_DOWN, kvpb.Reason_REASON_UNIMPLEMENTED:
 		return last
-	case kvpb.Reason_REASON_UNIMPLEMENTED:
-		d = kvpb.Detail(last.Reason, "store %d is too old for a cut: upgrade all stores", last.Store)
-		if m.config.HoldHistory {
-			d.Message = "a continuous backup cannot begin: " + last.Message
-		}
 	case kvpb.Reason_REASON_NO_QUORUM:
 		d = kvpb.Detail(last.Reason, "a cut needs every shard: %s", last.Message)
 	default:
@@ -330,9 +325,6 @@ func (m *Maker) Answered(s *Step, r *kvpb.Response) {
 			if !slices.ContainsFunc(a.gates, func(known *kvpb.Gate) bool { return known.Epoch == g.Epoch && bytes.Equal(known.Prefix, g.Prefix) }) {
 				a.gates = append(a.gates, g)
 			}
-		}
-		if m.config.HoldHistory && pin.Position == nil {
-			a.failure = kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "store %v is too old: upgrade all stores", pin.Store)
 		}
 	default:
 		a.pause = max(a.pause, time.Duration(got.GetPauseMs())*time.Millisecond)

@@ -129,7 +129,7 @@ func TestAMakerGivesUpWithTheCause(t *testing.T) {
 		text   string
 		once   bool
 	}{
-		kvpb.Reason_REASON_UNIMPLEMENTED: {kvpb.Reason_REASON_UNIMPLEMENTED, "upgrade all stores", true},
+		kvpb.Reason_REASON_UNIMPLEMENTED: {kvpb.Reason_REASON_UNIMPLEMENTED, "planted", true},
 		kvpb.Reason_REASON_NO_QUORUM:     {kvpb.Reason_REASON_NO_QUORUM, "needs every shard: planted", false},
 		kvpb.Reason_REASON_CUT_LOST:      {kvpb.Reason_REASON_DEADLINE, "failed because planted", false},
 	} {

@@ -65,10 +65,8 @@ func endsSnapshot(d *kvpb.ErrorDetail) bool {
 func explainSnapshot(last *kvpb.ErrorDetail, attempts int) *kvpb.ErrorDetail {
 	var d *kvpb.ErrorDetail
 	switch {
-	case endsSnapshot(last), last.Reason == kvpb.Reason_REASON_SHUTTING_DOWN:
+	case endsSnapshot(last), last.Reason == kvpb.Reason_REASON_SHUTTING_DOWN, last.Reason == kvpb.Reason_REASON_UNIMPLEMENTED:
 		return last
-	case last.Reason == kvpb.Reason_REASON_UNIMPLEMENTED:
-		d = kvpb.Detail(last.Reason, "store %d is too old for snapshots: upgrade all stores", last.Store)
 	case last.Reason == kvpb.Reason_REASON_NO_QUORUM:
 		d = kvpb.Detail(last.Reason, "a snapshot needs every shard of its range: %s", last.Message)
 	default:

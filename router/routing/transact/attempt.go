@@ -76,10 +76,6 @@ func (t *Txn) beginAttempt() phase {
 	division := t.divide()
 	t.result.Shards = len(division.Parts)
 	for _, p := range division.Parts {
-		if t.doubt == nil && t.coordinator.isUnavailable(p.Shard, t.now) {
-			t.unavailable(p.Shard)
-			return nil
-		}
 		part, d := t.forShard(p.Message.Txn)
 		if d != nil {
 			t.fail(d)
@@ -325,11 +321,6 @@ func (a *attempt) abort(t *Txn, failed *Step) {
 	case failed.moved: // the shard was replaced; the retry uses the new routes
 	case d.Lock != nil:
 		t.conflict(d.Lock)
-	case t.lacksLevel(d) != nil:
-		t.fail(t.lacksLevel(d))
-	case t.lacksTransactions(d):
-		t.coordinator.markUnavailable(failed.Pin.Shard, t.now)
-		t.unavailable(failed.Pin.Shard)
 	case d.Reason == kvpb.Reason_REASON_CLOCK_SKEW:
 		wrongLimit := t.coordinator.syncClock(a.id, d.NowMs, t.now)
 		if !wrongLimit && failed.Request.Session != nil {

@@ -296,25 +296,7 @@ func TestACommandInDoubtTakesEffectOnceAfterASplit(t *testing.T) {
 	}
 }
 
-func TestBelowTheLevelOnlyATransactionWithoutDoubtIsUnavailable(t *testing.T) {
-	old := func(*transact.Step) *kvpb.Response { return failure(kvpb.Reason_REASON_UNIMPLEMENTED) }
-	w := newWorld(t)
-	for i, steps := range []int{1, 0, 1} { // the shard is remembered for a second
-		w.now = w.now.Add(time.Duration(i) * 600 * time.Millisecond)
-		r := w.beginTransfer().runWith(old)
-		r.expectError(refused, kvpb.Reason_REASON_CROSS_SHARD)
-		if !r.result.Unavailable || len(r.sent) != steps {
-			t.Errorf("call %d: %+v after %v", i, r.result, r.sent)
-		}
-	}
-	r, _, _ := w.inDoubtAcrossASplit(true)
-	r.runWith(old).expectError(unknown, kvpb.Reason_REASON_CONNECTION_LOST)
-	if r.result.Unavailable {
-		t.Error("the caller may run it again")
-	}
-}
-
-func TestATransactionOfOneHashTravelsAsAtLevel3(t *testing.T) {
+func TestATransactionOfOneHashTravelsAsAPlainTxn(t *testing.T) {
 	w := newWorld(t)
 	r := w.begin(then(add("{t}a", 1), get("{t}a"), add("{t}b", 1)), transact.Options{Quiet: true}).deliver("txn")
 	if got := r.txn().Answers; len(got) != 1 || string(got[0].GetGet().GetValue()) != "1" || !r.done {

@@ -4,11 +4,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
-	"github.com/miruvor/miruvor/shard/fsmtest"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -44,19 +42,5 @@ func TestAReadOfAHeadGoesThroughTheLog(t *testing.T) {
 	head.GetGet().WithHead = true
 	if got := w.begin(then(head, get(w.b)), transact.Options{}).run().txn().Answers[0].GetGet(); len(got.GetValue()) == 0 {
 		t.Errorf("got %v", got)
-	}
-}
-
-func TestOpsBelowTheirLevelDoNotStopOtherTransactions(t *testing.T) {
-	w := newWorld(t)
-	for _, s := range w.shards {
-		s.Store = fsmtest.NewStore(fsmtest.Options{Shard: s.id, Hashes: s.hashes, Now: w.storeTime, Level: level.Transactions})
-	}
-	for _, txn := range []*kvpb.TxnRequest{then(push(w.a)), then(push(w.a), push(w.b)), then(length(w.a), length(w.b))} {
-		got := w.begin(txn, transact.Options{}).run().result
-		if got.Unavailable || got.Response.GetError().GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED {
-			t.Errorf("%v: got %+v", txn, got)
-		}
-		w.beginTransfer().run().txn()
 	}
 }

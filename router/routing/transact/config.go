@@ -16,9 +16,6 @@ type Config struct {
 	// ResolveAfter is the age at which a transaction's lock counts as abandoned. A router that runs into an older
 	// lock tries to release it (X7). The default is 500 ms.
 	ResolveAfter time.Duration
-	// Unavailable is how long the router remembers that a shard's feature level is too low for cross-shard
-	// transactions (X13). Default 1 s.
-	Unavailable time.Duration
 	// Random is the source of attempt IDs and of the jitter in pauses. It is required. If the Coordinator is used
 	// concurrently, Random must be safe for concurrent use.
 	Random func() uint64
@@ -29,7 +26,6 @@ func (c Config) withDefaults() Config {
 	c.FirstPause = cmp.Or(c.FirstPause, time.Millisecond)
 	c.MaxPause = cmp.Or(c.MaxPause, 50*time.Millisecond)
 	c.ResolveAfter = cmp.Or(c.ResolveAfter, 500*time.Millisecond)
-	c.Unavailable = cmp.Or(c.Unavailable, time.Second)
 	return c
 }
 

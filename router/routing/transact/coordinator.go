@@ -2,11 +2,9 @@ package transact
 
 import (
 	"encoding/binary"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/backoff"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -14,15 +12,11 @@ import (
 )
 
 // Coordinator creates the state machines that run a router's transactions (Txn) and clean up abandoned ones
-// (Resolver). It remembers what they have learned about the stores' clocks and the shards' feature levels. It is safe
-// for concurrent use.
+// (Resolver). It remembers what they have learned about the stores' clocks. It is safe for concurrent use.
 type Coordinator struct {
 	config Config
 	// aheadMs is the estimated clock offset in milliseconds: the stores' time minus the router's time.
 	aheadMs atomic.Int64
-	// unavailable holds the shards that cannot run cross-shard transactions, because they were found to be below
-	// feature level 6. It maps each shard's ID to the time at which the router may try the shard again.
-	unavailable sync.Map
 }
 
 // NewCoordinator returns a Coordinator that knows nothing of the stores yet.
@@ -83,13 +77,4 @@ func (c *Coordinator) pauseAfter(attempt time.Duration, before int) time.Duratio
 // storesUs estimates the stores' time, in microseconds since 1970.
 func (c *Coordinator) storesUs(now time.Time) uint64 {
 	return uint64(now.UnixMicro() + 1000*c.aheadMs.Load())
-}
-
-func (c *Coordinator) markUnavailable(shard ident.ShardID, now time.Time) {
-	c.unavailable.Store(shard, now.Add(c.config.Unavailable))
-}
-
-func (c *Coordinator) isUnavailable(shard ident.ShardID, now time.Time) bool {
-	until, found := c.unavailable.Load(shard)
-	return found && now.Before(until.(time.Time))
 }

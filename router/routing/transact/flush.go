@@ -148,7 +148,7 @@ func (f *Flush) abort(failed *Step) {
 	switch d := failed.err; {
 	case failed.moved:
 		f.err = kvpb.Detail(kvpb.Reason_REASON_BUSY, "shard %v has split; nothing was deleted: try again", failed.Pin.Shard)
-	case d == nil, write.LacksRanges(d) != nil: // An older store has compared the ranges, or knows none.
+	case d == nil, d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED: // A store that does not know flushes has compared the ranges.
 		f.err = redislimit.Level.Detail("a flush of any size needs feature level %d; nothing was deleted: %s", level.Flushes, level.Remedy)
 	default:
 		f.coordinator.syncClock(f.id, d.NowMs, f.now)

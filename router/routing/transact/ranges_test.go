@@ -3,7 +3,6 @@ package transact_test
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -131,21 +130,6 @@ func TestTheRivalsOfARangePauseLongerAfterALongAttempt(t *testing.T) {
 	w.now = r.wakeAt
 	if r.next(); began == 0 || r.pending[0].Request.GetTxnPrepare().Part.BeganUs != began {
 		t.Errorf("the second attempt has not the age of the first, %d", began)
-	}
-}
-
-func TestAShardWithoutRangesNamesTheRaiseAndKeepsItsOtherTransactions(t *testing.T) {
-	// The first is the answer of a store that knows ranges, and the second that of an older one.
-	for _, reason := range []kvpb.Reason{kvpb.Reason_REASON_UNIMPLEMENTED, kvpb.Reason_REASON_INVALID_ARGUMENT} {
-		for _, prefix := range []string{"key", "{a}"} {
-			w := newWorld(t)
-			r := w.begin(w.scanned(prefix, add("{a}", 1)), transact.Options{}).runWith(func(*transact.Step) *kvpb.Response { return failure(reason) })
-			r.expectError(kvpb.Kind_KIND_REFUSED, kvpb.Reason_REASON_UNIMPLEMENTED)
-			if got := r.result.Response.GetError().Message; !strings.Contains(got, "miructl cluster level raise") {
-				t.Errorf("it says: %s", got)
-			}
-			w.commit(then(add(w.a, 1), add(w.b, 1), add(w.c, 1), add("{a}", 1))).txn()
-		}
 	}
 }
 

@@ -48,12 +48,6 @@ func (t *Txn) beginRead() phase {
 		t.failedReads = maxReads
 		return nil
 	}
-	for _, f := range r.fetches {
-		if t.coordinator.isUnavailable(f.route.Shard, t.now) {
-			t.unavailable(f.route.Shard)
-			return nil
-		}
-	}
 	// Give each shard only a share of the response's size limit. Otherwise the router's memory use would grow with
 	// the number of shards.
 	share := max(minFetchBytes, command.MaxTxnReturned/len(r.fetches))
@@ -115,14 +109,8 @@ func (r *read) advance(t *Txn) bool {
 }
 
 func (r *read) handleFailure(t *Txn, s *Step) {
-	switch {
-	// The shard was replaced, for example by a split. Nothing needs doing here: the transaction will read again with
-	// the new routes.
-	case s.moved:
-	case t.lacksTransactions(s.err):
-		t.coordinator.markUnavailable(s.Pin.Shard, t.now)
-		t.unavailable(s.Pin.Shard)
-	default:
+	// If the shard was replaced, for example by a split, the transaction will read again with the new routes.
+	if !s.moved {
 		r.fail(t, s.err)
 	}
 }

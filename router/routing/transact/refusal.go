@@ -13,11 +13,8 @@ const (
 	// ResultNotKept means that a shard has refused the request because it could not store the result. A shard needs
 	// the stored result to answer retries (C12). It also stands for an op that needs a long read (C34).
 	ResultNotKept
-	// Unavailable means that a shard's feature level is too low for transactions over arbitrary keys (X13).
-	Unavailable
-	// These values correspond to the kvpb error reasons UNIMPLEMENTED, CROSS_SHARD, TOO_LARGE and BUSY.
+	// These values correspond to the kvpb error reasons UNIMPLEMENTED, TOO_LARGE and BUSY.
 	Unimplemented
-	CrossShard
 	TooLarge
 	Busy
 	// NotAllowed means that an argument is invalid, that permissions or quotas forbid the request, or that the
@@ -33,8 +30,6 @@ func (r Result) Refusal() Refusal {
 	switch d := r.Response.GetError(); {
 	case d.GetKind() != kvpb.Kind_KIND_REFUSED:
 		return NotRefused
-	case r.Unavailable:
-		return Unavailable
 	case d.ResultNotKept:
 		return ResultNotKept
 	case d.Reason == kvpb.Reason_REASON_BUSY && r.Conflict != nil:
@@ -43,8 +38,6 @@ func (r Result) Refusal() Refusal {
 		return Busy
 	case d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED:
 		return Unimplemented
-	case d.Reason == kvpb.Reason_REASON_CROSS_SHARD:
-		return CrossShard
 	case d.Reason == kvpb.Reason_REASON_TOO_LARGE:
 		return TooLarge
 	case d.Reason == kvpb.Reason_REASON_INVALID_ARGUMENT, d.Reason == kvpb.Reason_REASON_PERMISSION_DENIED, d.Reason == kvpb.Reason_REASON_QUOTA_EXCEEDED,

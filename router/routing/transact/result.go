@@ -1,15 +1,8 @@
 package transact
 
 import (
-	"fmt"
-
-	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
-	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -83,56 +76,6 @@ func (t *Txn) conflict(lock *kvpb.TxnLock) {
 		return
 	}
 	t.retry(d)
-}
-
-// lacksTransactions reports whether an error proves that a shard's feature level is too low for cross-shard
-// transactions. Such a shard answers UNIMPLEMENTED. But so does a shard that lacks only collections, so the error
-// proves nothing if the request has ops on collections.
-func (t *Txn) lacksTransactions(d *kvpb.ErrorDetail) bool {
-	return d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED && !request.HasOps(t.call.Request)
-}
-
-// lacksLevel returns the refusal for the client if a shard's error shows that it cannot compare ranges or run wide parts.
-func (t *Txn) lacksLevel(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
-	switch {
-	case t.call.Wide && t.wideParts && write.LacksRanges(d) != nil:
-		return lacksWideParts(d.Shard)
-	case t.hasRanges:
-		return write.LacksRanges(d)
-	}
-	return nil
-}
-
-// unavailable ends a transaction that needs a higher feature level than a shard has (X13).
-func (t *Txn) unavailable(shard ident.ShardID) {
-	if t.hasRanges {
-		t.fail(write.LacksRanges(&kvpb.ErrorDetail{Reason: kvpb.Reason_REASON_UNIMPLEMENTED, Shard: uint64(shard)}))
-		return
-	}
-	d := redislimit.Level.Mark(t.refusalBelowLevel())
-	d.Message += fmt.Sprintf(", or wait until shard %v has feature level %d (miructl cluster level raise)", shard, level.Transactions)
-	d.Shard = uint64(shard)
-	if t.doubt != nil {
-		t.doubt.Message += "; then a split separated the keys, so all or none were written: read them to find out, and give them one {tag}"
-	}
-	t.result.Unavailable = t.doubt == nil
-	t.fail(d)
-}
-
-func (t *Txn) refusalBelowLevel() *kvpb.ErrorDetail {
-	txn := t.call.Request.GetTxn()
-	if txn == nil {
-		return kvpb.Detail(kvpb.Reason_REASON_CROSS_SHARD,
-			"the keys of the atomic batch lie in %d shards; nothing was written: give them one {tag}", t.result.Shards)
-	}
-	if d := write.CheckOneHash(txn); d != nil {
-		return d
-	}
-	if size, _ := request.Parts(t.call.Request); size > command.MaxBatch {
-		return redislimit.Request.Detail(
-			"the transaction has more than %d comparisons and operations; nothing was written: split it", command.MaxBatch)
-	}
-	return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the keys cannot be read at one moment without the log: read them one by one")
 }
 
 // mayPass reports whether an error may be temporary, so that another attempt can succeed.

@@ -13,16 +13,11 @@ import (
 type single struct{ step *Step }
 
 // beginSingle starts a transaction whose keys all lie in one shard. Where possible it sends the client's request as
-// it is, which works even at low feature levels (X13). If a Txn request has keys with different hashes, a range or too many
-// operations, it must be sent as the newer request type LargeTxn.
+// it is. If a Txn request has keys with different hashes, a range or too many operations, it must be sent as a LargeTxn.
 func (t *Txn) beginSingle(route *routes.Route, oneHash bool) phase {
 	t.result.Shards = 1
 	r := t.call.Request
 	if txn := r.GetTxn(); txn != nil && (!oneHash || t.call.Wide || write.NeedsLargeTxn(txn)) {
-		if t.doubt == nil && t.coordinator.isUnavailable(route.Shard, t.now) {
-			t.unavailable(route.Shard)
-			return nil
-		}
 		part, d := t.forShard(txn)
 		if d != nil {
 			t.fail(d)
@@ -59,13 +54,7 @@ func (s single) handleError(t *Txn, d *kvpb.ErrorDetail) {
 		t.answer(s.step.response)
 	case d.Reason == kvpb.Reason_REASON_CLOCK_SKEW, d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && s.step.FirstTry:
 		t.restamp(d, d.NowMs)
-	case t.lacksLevel(d) != nil:
-		t.fail(t.lacksLevel(d))
-	case t.lacksTransactions(d) && s.step.Request.GetLargeTxn() != nil:
-		t.coordinator.markUnavailable(s.step.Pin.Shard, t.now)
-		t.unavailable(s.step.Pin.Shard)
 	default:
-		t.result.Unavailable = t.lacksTransactions(d) && t.doubt == nil
 		t.fail(d)
 	}
 }

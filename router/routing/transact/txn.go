@@ -69,9 +69,6 @@ const CostlyWork = 1 << 20
 type Result struct {
 	// Response is the response to the Txn or BatchWrite, or an error.
 	Response *kvpb.Response
-	// Unavailable says that a shard's feature level is too low for the transaction, and that nothing has run (X13).
-	// The field Response then holds an error, such as CROSS_SHARD, that says what is not supported.
-	Unavailable bool
 	// Conflict is the hash of the key whose comparison has failed, or of the locked key that has caused a BUSY error.
 	// In all other cases it is nil.
 	Conflict *partition.Hash
@@ -251,7 +248,7 @@ func Hashes(r *kvpb.Request) partition.Range {
 }
 
 // large converts the client's Txn request to a LargeTxn request, whose keys may have different hashes within one
-// shard. The shard's feature level must be at least level.Transactions. A BatchWrite request is returned unchanged.
+// shard. A BatchWrite request is returned unchanged.
 func (t *Txn) large() *kvpb.Request {
 	txn := t.call.Request.GetTxn()
 	if txn == nil {

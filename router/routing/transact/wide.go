@@ -4,10 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 	"github.com/miruvor/miruvor/shard/write/layout"
 )
@@ -52,13 +49,4 @@ func (t *Txn) forShard(part *kvpb.TxnRequest) (*kvpb.TxnRequest, *kvpb.ErrorDeta
 
 func editsString(op *kvpb.TxnOp) bool {
 	return op.GetWrite().GetAppend() != nil || op.GetWrite().GetSetRange() != nil
-}
-
-// lacksWideParts has the reason TOO_LARGE, because smaller transactions work at that shard.
-func lacksWideParts(shard uint64) *kvpb.ErrorDetail {
-	d := redislimit.Level.Mark(redislimit.Request.Detail(
-		"a transaction of more than %d keys or %d MiB needs one {tag}, or feature level %d; nothing was written: %s",
-		command.MaxTxnKeys, command.MaxBatchBytes>>20, level.WideParts, level.Remedy))
-	d.Shard = shard
-	return d
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
@@ -97,24 +96,4 @@ func TestAWideAttemptIsLeftAloneUntilItsTimeIsOver(t *testing.T) {
 	}
 	w.drive(w.coordinator.Resolve(w.lockOn(w.b))).run()
 	w.expect(w.a, "1", w.b, "1")
-}
-
-// A store below the level answers UNIMPLEMENTED to a range, and one of an older release INVALID_ARGUMENT.
-func TestBelowItsLevelOnlyTheWideTransactionFails(t *testing.T) {
-	for _, reason := range []kvpb.Reason{kvpb.Reason_REASON_UNIMPLEMENTED, kvpb.Reason_REASON_INVALID_ARGUMENT} {
-		w := newWorld(t)
-		old := func(s *transact.Step) *kvpb.Response {
-			if write.HasRanges(s.Request.GetTxnPrepare().GetPart().GetTxn()) {
-				return failure(reason)
-			}
-			return w.execute(s)
-		}
-		txn := then(add(w.a, 1), add(w.b, 1))
-		r := w.begin(txn, wide).runWith(old)
-		if r.result.Refusal() != transact.TooLarge || redislimit.Of(kvpb.Error(r.result.Response.GetError())) != redislimit.Level {
-			t.Errorf("%v: %+v", reason, r.result)
-		}
-		w.begin(txn, transact.Options{}).runWith(old).txn()
-		w.expect(w.a, "1", w.b, "1")
-	}
 }

@@ -153,8 +153,6 @@ func driverError(err error, changes bool) *kvpb.ErrorDetail {
 	switch code := status.Code(err); {
 	case code == codes.PermissionDenied, code == codes.Unauthenticated:
 		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%v", err)
-	case code == codes.Unimplemented:
-		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "%v", err)
 	case pd.Refused(err):
 		return invalid("%v", err)
 	case changes:

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/singleflight"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -51,15 +49,10 @@ func (c *Console) fetchEvents() (compressible, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
-	var view adminview.Events
-	switch response, err := c.config.Driver.ListEvents(ctx); {
-	case status.Code(err) == codes.Unimplemented:
-		view = adminview.Events{Events: []adminview.Event{}, Caveat: "the placement driver runs a release that keeps no events: upgrade it"}
-	case err != nil:
+	response, err := c.config.Driver.ListEvents(ctx)
+	if err != nil {
 		return compressible{}, err
-	default:
-		view = adminview.EventsOf(response)
 	}
-	encoded, err := json.Marshal(view)
+	encoded, err := json.Marshal(adminview.EventsOf(response))
 	return compress(encoded), err
 }

@@ -3,11 +3,7 @@ package console
 import (
 	"errors"
 	"net/http"
-	"strings"
 	"testing"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -17,7 +13,7 @@ func TestBrowsersShareOneFetchOfTheEvents(t *testing.T) {
 	f := open(t, noUsers(), Options{})
 	f.cluster.events = []*pdpb.Event{{Id: 1, Type: pdpb.EventIssue, What: "store 2 is down", BeganMs: 1000, EndedMs: 9000, Count: 3}}
 	for range 3 {
-		if got := get[adminview.Events](f, "events"); len(got.Events) != 1 || got.Events[0].Remark != "3 times" || got.Caveat != "" {
+		if got := get[adminview.Events](f, "events"); len(got.Events) != 1 || got.Events[0].Remark != "3 times" {
 			t.Fatalf("got %+v", got)
 		}
 	}
@@ -26,13 +22,9 @@ func TestBrowsersShareOneFetchOfTheEvents(t *testing.T) {
 	}
 }
 
-func TestTheEventsSayIfThePlacementDriverIsOldOrAway(t *testing.T) {
+func TestTheEventsSayIfThePlacementDriverIsAway(t *testing.T) {
 	f := open(t, noUsers(), Options{})
-	f.cluster.failure = status.Error(codes.Unimplemented, "unknown method")
-	if got := get[adminview.Events](f, "events"); got.Events == nil || !strings.Contains(got.Caveat, "upgrade it") {
-		t.Errorf("with an old driver: %+v", got)
-	}
-	f.now, f.cluster.trouble = f.now.Add(stateLife), errors.New("no answer")
+	f.cluster.trouble = errors.New("no answer")
 	if w := f.do("GET", apiPath+"events", ""); w.Code != http.StatusServiceUnavailable {
 		t.Errorf("without a driver: status %d: %s", w.Code, w.Body)
 	}

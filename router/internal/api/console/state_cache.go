@@ -10,8 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/singleflight"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -149,10 +147,6 @@ func (s *stateCache) fetch() (answers, error) {
 	})
 	calls.Go(func() (err error) {
 		a.operations, err = s.driver.ListOperators(ctx, pastOperations)
-		// During an upgrade, an old placement driver may not know this call. Show no operations then.
-		if status.Code(err) == codes.Unimplemented {
-			a.operations, err = &pdpb.ListOperatorsResponse{}, nil
-		}
 		return err
 	})
 	err = calls.Wait()

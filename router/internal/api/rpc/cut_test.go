@@ -165,7 +165,7 @@ func TestAScanOfACutNamesItsFault(t *testing.T) {
 	})
 }
 
-func TestAnOldStoreEndsACutAtOnce(t *testing.T) {
+func TestAStoreThatDoesNotKnowAStepEndsACutAtOnce(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 3, router.Config{})
 		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {

@@ -14,8 +14,7 @@ import (
 // registerPlainKV registers the KV service under a second name, plainkeys.Service. Clients use this name if they
 // select a namespace or database.
 //
-// The name protects them from old routers. An old router would ignore the selection, and use the keys of the root
-// namespace. But it does not know the second name, so it refuses the call.
+// The name makes a server that would ignore the selection refuse the call, instead of using the root namespace.
 func registerPlainKV(services grpc.ServiceRegistrar, s *service) {
 	plain := kvpb.KV_ServiceDesc
 	plain.ServiceName = plainkeys.Service

@@ -48,7 +48,7 @@ func planSetBit(p *Planner, args [][]byte) Reply {
 		return collection.Op{Code: collection.SetBit, Ints: []int64{offset, int64(args[3][0] - '0')}}
 	}
 	if offset/8 >= MaxValueBytes {
-		return p.stringOp(args[1], op())
+		return p.op(args[1], op())
 	}
 	p.write(&write.Write{Op: shardcmd.SetBit, Key: args[1], Number: offset, Value: args[3]})
 	return p.editAtOffset(args[1], op, replyNumber)
@@ -59,7 +59,7 @@ func planGetBit(p *Planner, args [][]byte) Reply {
 	if !ok {
 		return Fails(errBitOffset)
 	}
-	return p.stringOp(args[1], collection.Op{Code: collection.GetBit, Ints: []int64{offset}})
+	return p.op(args[1], collection.Op{Code: collection.GetBit, Ints: []int64{offset}})
 }
 
 func parseBitOffset(arg []byte) (int64, bool) {

@@ -15,7 +15,7 @@ func planBitCount(p *Planner, args [][]byte) Reply {
 		p.Head(args[1])
 		return replyNoBits
 	}
-	return p.stringOp(args[1], op)
+	return p.op(args[1], op)
 }
 
 var replyNoBits = onString(func(w *wire.Writer, _ []*kvpb.Response) { w.Int(0) })
@@ -33,7 +33,7 @@ func planBitPos(p *Planner, args [][]byte) Reply {
 		return Fails(errText)
 	}
 	op.Ints = append(op.Ints, bit)
-	return p.stringOp(args[1], op)
+	return p.op(args[1], op)
 }
 
 // parseBitRange turns the arguments [start [end [BYTE | BIT]]] into an op.

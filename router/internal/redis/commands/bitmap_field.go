@@ -26,7 +26,7 @@ func planBitField(mayWrite bool) planFunc {
 		case op.Code.Writes() && !mayWrite:
 			return Fails("ERR BITFIELD_RO only supports the GET subcommand")
 		default:
-			return p.editAtOffset(args[1], func() collection.Op { return op }, p.stringOp(args[1], op))
+			return p.editAtOffset(args[1], func() collection.Op { return op }, p.op(args[1], op))
 		}
 	}
 }

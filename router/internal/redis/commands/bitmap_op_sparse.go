@@ -76,7 +76,7 @@ func (k *composer) addPage(to *sparse, p collection.Patch) error {
 		return k.errBitOpTooLarge(maxBitOpBytes)
 	}
 	if to.bytes > collection.MaxReply && to.bytes-bytes <= collection.MaxReply {
-		if _, err := k.job.Tx().Enlarge(); err != nil {
+		if err := k.job.Tx().Enlarge(); err != nil {
 			return err
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -15,7 +14,7 @@ import (
 func dialWithQuota(t *testing.T, bytes uint64) *redistest.Conn {
 	g := resptest.CountingGuard(t)
 	g.Enforce(&pdpb.AccessPolicy{
-		Quota: &pdpb.Quota{StorageBytes: bytes}, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, ShardsLevel: uint32(level.Newest),
+		Quota: &pdpb.Quota{StorageBytes: bytes}, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
 	})
 	waittest.Until(t, "the data is counted", func() bool { return g.QuotaUsage()[""].StorageBytes > 0 })
 	return resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })

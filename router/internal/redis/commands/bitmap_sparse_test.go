@@ -7,9 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
-	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
@@ -104,16 +102,6 @@ func TestAScriptCommitsItsEditsWithoutTheZeros(t *testing.T) {
 	}
 }
 
-func TestBelowTheLevelOfPatchesAScriptPutsThePaddedString(t *testing.T) {
-	policy := resptest.NamespacePolicy(false)
-	policy.ShardsLevel = uint32(level.Large - 1)
-	c := resptest.Dial(t, resptest.NewStoreAt(level.Large-1), func(c *resp.Config) {
-		resptest.InShop(c)
-		c.Guard.Enforce(policy)
-	})
-	resptest.Exchange(t, c, "eval return(redis.call('setbit','k',1e6,1)) 0; strlen k", ":0 :125001")
-}
-
 func TestAScriptKeepsWhatItHasWrittenToAStringThatItExtends(t *testing.T) {
 	c := resptest.Dial(t, resptest.NewStore(), resptest.InShop)
 	for _, length := range []int{1, 100_000} {
@@ -150,29 +138,4 @@ func TestACommandThatWouldMoveAWholeBitmapRefuses(t *testing.T) {
 		}
 	}
 	resptest.Exchange(t, c, "bitop or other k k; bitpos other 1; pttl k; lpush k v", ":536870912 :4294967295 :-1 -WRONGTYPE")
-}
-
-func TestBelowTheLevelOfBitmapsFarBitsAreReadButNotWritten(t *testing.T) {
-	for _, told := range []level.Level{level.Large - 1, level.Bitmaps - 1} {
-		policy := resptest.NamespacePolicy(false)
-		policy.ShardsLevel = uint32(told)
-		c := resptest.Dial(t, resptest.NewStoreAt(told), func(c *resp.Config) {
-			resptest.InShop(c)
-			c.Guard.Enforce(policy)
-		})
-		resptest.Exchange(t, c, "getbit k 4294967295; set k v; getbit k 4294967295; bitfield k get u8 4000000000 get u8 0; setbit k 33554431 1",
-			":0 +OK :0 *2 :0 :118 :0")
-		for _, command := range []string{"setbit k 33554432 1", "bitfield k set u8 33554425 1", "setrange k 4194304 v"} {
-			if reply := resptest.Run(c, command); !strings.Contains(reply, "miructl cluster level raise") {
-				t.Errorf("%s at level %d: %q", command, told, reply)
-			}
-		}
-	}
-}
-
-// A router may be wrong about the level, and a job runs ops at the newest.
-func TestAShardBelowTheLevelOfBitmapsStoresNone(t *testing.T) {
-	c := resptest.Dial(t, resptest.NewStoreAt(level.Bitmaps-1), resptest.InShop)
-	resptest.Run(c, "setbit k 33554432 1; bitfield k set u8 33554425 1; eval return(redis.call('setrange','k',5e6,'v')) 0")
-	resptest.Exchange(t, c, "exists k", ":0")
 }

@@ -15,7 +15,7 @@ func (k *composer) expect(elements int64, bytesEach int) error {
 	if bytes <= collection.MaxReply {
 		return nil
 	}
-	if _, err := k.job.Tx().Enlarge(); err != nil {
+	if err := k.job.Tx().Enlarge(); err != nil {
 		return err
 	}
 	defer k.job.ReleaseTo(k.job.Held())
@@ -24,15 +24,11 @@ func (k *composer) expect(elements int64, bytesEach int) error {
 
 // checkResult refuses a result of this many bytes if the job cannot be large enough for it.
 func (k *composer) checkResult(bytes int) error {
-	limit := collection.MaxReply
-	if bytes <= limit {
+	if bytes <= collection.MaxReply {
 		return nil
 	}
-	large, err := k.job.Tx().Enlarge()
-	if large {
-		limit = collection.MaxLargeReply
-	}
-	if err != nil || bytes <= limit {
+	const limit = collection.MaxLargeReply
+	if err := k.job.Tx().Enlarge(); err != nil || bytes <= limit {
 		return err
 	}
 	return k.exceed(redislimit.Reply.Errorf("ERR the command needs more than %d bytes of elements; nothing was written: read them in steps", limit))

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math/rand/v2"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -45,7 +44,7 @@ func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, err
 		op.Seed = uint64(rand.Uint32())
 	}
 	full, encoded := db.Key(key), collection.AppendOp(nil, op)
-	req = KeyRequest{Key: full, Ops: true, Write: op.Code.Writes(), Level: level.Collections, Bytes: len(full) + len(encoded)}
+	req = KeyRequest{Key: full, Ops: true, Write: op.Code.Writes(), Bytes: len(full) + len(encoded)}
 	if req.Write {
 		req.Request = write.OpWrite(full, encoded, 0)
 		req.HasPrevious = op.Code.Reads()

@@ -79,16 +79,15 @@ func (k *composer) readPieces(t collection.Type, key []byte) (pieces [][]byte, e
 
 // checkDump refuses a value that RESTORE could not write with this router's memory.
 func (k *composer) checkDump(bytes, elements int) error {
-	limit := optimistic.MaxCommitBytes
-	if bytes <= limit {
+	if bytes <= optimistic.MaxCommitBytes {
 		return nil
 	}
-	large, err := k.job.Tx().Enlarge()
-	if large {
-		limit = max(limit, k.job.Tx().MaxCopyBytes()-elements*dumpedElementBytes)
-	}
-	if err != nil || bytes <= limit {
+	if err := k.job.Tx().Enlarge(); err != nil {
 		return err
+	}
+	limit := max(optimistic.MaxCommitBytes, k.job.Tx().MaxCopyBytes()-elements*dumpedElementBytes)
+	if bytes <= limit {
+		return nil
 	}
 	return k.exceed(redislimit.Reply.Errorf(errTooLargeToDump, limit))
 }

@@ -1,12 +1,10 @@
 package commands
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -29,9 +27,6 @@ const (
 	errOverflow     = "ERR increment or decrement would overflow"
 	errNaN          = "ERR increment would produce NaN or Infinity"
 )
-
-// needsBitmaps follows the error of a Redis whose strings have at most MaxValueBytes.
-var needsBitmaps = fmt.Sprintf("an offset beyond %d bytes needs feature level %d: %s", MaxValueBytes, level.Bitmaps, level.Remedy)
 
 func ErrArity(name string) string {
 	return "ERR wrong number of arguments for '" + name + "' command"
@@ -64,9 +59,7 @@ func limitOf(d *kvpb.ErrorDetail) redislimit.Limit {
 	case d.Limit != "":
 		return redislimit.Limit(d.Limit)
 	case d.Reason == kvpb.Reason_REASON_TOO_LARGE:
-		return cmp.Or(redislimit.OfOlder(textOf(d)), redislimit.Other)
-	case d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED:
-		return redislimit.OfOlder(textOf(d))
+		return redislimit.Other
 	}
 	return ""
 }

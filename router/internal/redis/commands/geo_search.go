@@ -3,7 +3,6 @@ package commands
 import (
 	"cmp"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/geo"
@@ -15,7 +14,7 @@ func (s geoSyntax) plan(p *Planner, args [][]byte) Reply {
 	if q.store != nil {
 		return p.compose([][]byte{q.key}, q.store, q.storeMatches)
 	}
-	if p.Alone && p.Caller.ShardsHave(level.Large) && q.badOptions == "" && q.badRadius == "" {
+	if p.Alone && q.badOptions == "" && q.badRadius == "" {
 		p.op(q.key, collection.GeoSearchOp(q.Query, q.members))
 	} else {
 		p.compose([][]byte{q.key}, nil, q.listMatches)

@@ -38,9 +38,6 @@ func planMemoryUsage(p *Planner, args [][]byte) Reply {
 		}
 	}
 	key := args[2]
-	if !p.Database.HasOthers() {
-		return planUsageOfOlderStores(p, key)
-	}
 	p.op(key, op)
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		reply, d := write.ReplyOf(responses[0])
@@ -50,34 +47,6 @@ func planMemoryUsage(p *Planner, args [][]byte) Reply {
 			w.Null()
 		} else {
 			w.Int(int64(len(key)) + bytes.Int)
-		}
-	}
-}
-
-// planUsageOfOlderStores plans MEMORY USAGE for a cluster whose stores may be too old for the op
-// collection.Footprint.
-//
-// The key's type is unknown, so the plan reads the key both as a string and as a collection. In a pipeline, two
-// concurrent reads are several times faster than a job that asks for the type first.
-func planUsageOfOlderStores(p *Planner, key []byte) Reply {
-	p.Head(key)
-	p.op(key, collection.Op{Code: collection.Usage})
-	return func(w *wire.Writer, responses []*kvpb.Response) {
-		head := responses[0].GetGet()
-		elements, d := write.ReplyOf(responses[1])
-		switch {
-		case responses[0].GetError() != nil:
-			w.Refuse(ErrorOf(responses[0].GetError()))
-		case !head.GetFound():
-			w.Null()
-		case collection.Type(head.Type) == collection.String:
-			w.Int(int64(len(key)) + int64(head.Length))
-		case d == nil:
-			w.Int(int64(len(key)) + elements.Decode().Int)
-		case d.WrongType: // the key has become a string between the two reads
-			w.Int(int64(len(key)))
-		default:
-			w.Refuse(ErrorOf(d))
 		}
 	}
 }

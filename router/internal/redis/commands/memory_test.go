@@ -7,10 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
-	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 func TestMemoryUsageCountsTheKeyAndItsElements(t *testing.T) {
@@ -21,7 +18,7 @@ func TestMemoryUsageCountsTheKeyAndItsElements(t *testing.T) {
 		if n := store.Count(); n != 1 {
 			t.Errorf("it takes %d requests", n)
 		}
-		checkMemoryUsage(t, c, ":28 :15 :36", ":12001")
+		checkMemoryUsage(t, c)
 	})
 }
 
@@ -32,15 +29,9 @@ func TestMemoryUsageWithAllSamplesFindsOneLargeElement(t *testing.T) {
 	resptest.Exchange(t, c, "memory usage l samples 0", ":3500003")
 }
 
-func TestMemoryUsageWorksBeforeTheLevelOfNamespaces(t *testing.T) {
-	g := guard.Open()
-	g.Enforce(&pdpb.AccessPolicy{})
-	checkMemoryUsage(t, resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g }), ":8 :5 :6", ":10001")
-}
-
-func checkMemoryUsage(t *testing.T, c *redistest.Conn, ofSmallKeys, ofList string) {
+func checkMemoryUsage(t *testing.T, c *redistest.Conn) {
 	resptest.Exchange(t, c, "memory usage none; set s abcd; memory usage s; hset h ab cde f g; sadd set ab; zadd z 10 abc", "$-1 +OK :5 :2 :1 :1")
-	resptest.Exchange(t, c, "memory usage h samples 0; memory usage set; memory usage z", ofSmallKeys)
+	resptest.Exchange(t, c, "memory usage h samples 0; memory usage set; memory usage z", ":28 :15 :36")
 	resptest.Exchange(t, c, "multi; append s ef; memory usage s; memory usage none; exec", "+OK +QUEUED +QUEUED +QUEUED *3 :6 :7 $-1")
 	resptest.Exchange(t, c, resptest.CallArgs+"memory usage s", ":7")
 
@@ -49,7 +40,7 @@ func checkMemoryUsage(t *testing.T, c *redistest.Conn, ofSmallKeys, ofList strin
 		push = append(push, "0123456789")
 	}
 	c.Do(push...)
-	if got := c.Do("eval", "return redis.call('memory', 'usage', 'l')", "0"); got != ofList+"\r\n" {
+	if got := c.Do("eval", "return redis.call('memory', 'usage', 'l')", "0"); got != ":12001\r\n" {
 		t.Errorf("a script gets %q for a list of 10,000 bytes", got)
 	}
 	resptest.Exchange(t, c, "memory usage l samples; memory usage l samples x; memory usage l samples -1; memory usage l other 1", "-ERR -ERR -ERR -ERR")

@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -47,9 +46,8 @@ type KeyRequest struct {
 	Request *kvpb.Request
 	Key     []byte
 	Write   bool
-	Ops     bool        // the request is an op on a collection, or contains such an op
-	Level   level.Level // the feature level that the write or op needs
-	Bytes   int         // the size of a write or op
+	Ops     bool // the request is an op on a collection, or contains such an op
+	Bytes   int  // the size of a write or op
 	// HasPrevious is set for a write whose response may contain data: the key's previous record, or elements of a
 	// collection.
 	HasPrevious   bool
@@ -77,8 +75,6 @@ type KeyRequest struct {
 	// Known holds the response if the router knows it without asking a store. The request is then not sent. For
 	// example, a read of an invalid key always finds nothing.
 	Known *kvpb.Response
-	// Extract, if set, is the encoded op that the router runs on the string which this request reads.
-	Extract []byte
 	// Derive is set for a command that the router computes itself, such as SORT. A job calls Derive to get the
 	// response. KeyRequest.Request is then never sent, and serves only to check permissions.
 	Derive func(Job) (*kvpb.Response, error)
@@ -127,7 +123,7 @@ func (p *Planner) write(w *write.Write) {
 	invalid, full := p.Database.Invalid(w.Key), *w
 	full.Key = p.Database.Key(w.Key)
 	req := KeyRequest{
-		Request: full.Request(), Key: full.Key, Write: true, Level: w.Op.Level(), Bytes: len(full.Key) + len(w.Value),
+		Request: full.Request(), Key: full.Key, Write: true, Bytes: len(full.Key) + len(w.Value),
 		HasPrevious: w.ReturnPrevious || w.Condition != nil, ShowsPrevious: w.ReturnPrevious, MayExceed: w.Op == shardcmd.Append,
 	}
 	switch {

@@ -3,9 +3,7 @@ package commands
 import (
 	"bytes"
 	"errors"
-	"fmt"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -144,8 +142,7 @@ func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool)
 	}
 	fullFrom, fullTo := k.db.Key(from), into.db.Key(to)
 	if !found || bytes.Equal(fullFrom, fullTo) {
-		_, err = k.job.Tx().Do(noWrite(fullTo))
-		return found, false, err
+		return found, false, nil
 	}
 	if !replace {
 		if _, taken, err := into.typeOf(to); taken || err != nil {
@@ -176,12 +173,10 @@ func (k *composer) copyString(from []byte, into *composer, to []byte) error {
 }
 
 // movesHead reports whether a collection can be renamed without copying its elements (C28). Such a rename moves only
-// the head, which is the record under the collection's key. All of these must hold:
-//   - The command removes the source key, as RENAME does.
-//   - Both keys have the same partition hash.
-//   - The cluster's feature level is high enough, as shown by k.db.hasOthers and CanRename.
+// the head, which is the record under the collection's key. The command must remove the source key, as RENAME does,
+// and both keys must have the same partition hash.
 func (k *composer) movesHead(from, to []byte) bool {
-	return k.move != guard.NoMove && k.db.hasOthers && partition.Of(from) == partition.Of(to) && k.job.Tx().CanRename()
+	return k.move != guard.NoMove && partition.Of(from) == partition.Of(to)
 }
 
 // copyCollection copies a collection piece by piece. It fails as soon as the copy exceeds what one commit can
@@ -210,27 +205,19 @@ func (k *composer) copyCollection(t collection.Type, from []byte, into *composer
 // errTooLargeToCopy returns the error for a collection that does not fit into one commit. The error ends the whole
 // job, and not only this command.
 func (k *composer) errTooLargeToCopy(from, to []byte) error {
-	limit, remedy := redislimit.Commit, "give both keys one {tag}, or use a namespace of one shard, where a collection of any size can move"
+	remedy := "give both keys one {tag}, or use a namespace of one shard, where a collection of any size can move"
 	switch {
 	case k.move == guard.NoMove && partition.Of(from) != partition.Of(to):
 		remedy = "copy its elements in several commands, give both keys one {tag}, or use a namespace of one shard"
 	case k.move == guard.NoMove:
 		remedy = "copy its elements in several commands"
-	case partition.Of(from) == partition.Of(to):
-		limit = redislimit.Level
-		remedy = fmt.Sprintf("it can move without a copy once the cluster has feature level %d and SELECT works: see miructl cluster level", level.Renames)
 	case k.name == "move":
 		remedy = "give the key a {tag}, or use a namespace of one shard, where a collection of any size can move"
 	}
-	return kvpb.Error(limit.Mark(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
-		"the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)))
+	return kvpb.Error(redislimit.Commit.Detail("the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy))
 }
 
-// noWrite returns a dummy read that adds a key to the transaction. The key must include its database's prefix.
-//
-// COPY reads its destination this way if there is nothing to copy. A cluster below level.Transactions refuses a
-// transaction whose keys have different hash tags. With the dummy read, such a COPY is refused whether or not its
-// source exists.
+// noWrite returns a read of a key's metadata. The key must include its database's prefix.
 func noWrite(key []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 }

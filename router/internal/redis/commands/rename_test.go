@@ -5,13 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
-	"github.com/miruvor/miruvor/shard/fsmtest"
 )
 
 func TestRenameAndCopyWorkOverAnyKeys(t *testing.T) {
@@ -63,17 +61,6 @@ func TestARenameNeedsToReadAndWriteItsSource(t *testing.T) {
 	c := resptest.Dial(t, m, func(c *resp.Config) { c.Guard = g })
 	for _, command := range []string{"rename r{t} to{t}", "rename w{t} to{t}"} {
 		resptest.Exchange(t, c, command+"; "+resptest.CallArgs+command+"; exists to{t}", "-NOPERM -NOPERM :0")
-	}
-}
-
-func TestARenameCopiesWhileItsShardIsBelowTheClustersLevel(t *testing.T) {
-	m := resptest.NewStore()
-	m.Data = fsmtest.NewStore(fsmtest.Options{Level: level.Renames - 1})
-	c := resptest.Dial(t, m, func(c *resp.Config) { c.Guard = resptest.GuardWithNamespaces() })
-	resptest.Exchange(t, c, "rpush {t}a "+resptest.Numbered("element", 5000)+"; rename {t}a {t}b; llen {t}b; exists {t}a", ":5000 +OK :5000 :0")
-	fillList(t, c, "{t}a")
-	if reply := c.Do("rename", "{t}a", "{t}b"); !strings.Contains(reply, "feature level 8") {
-		t.Errorf("got %s", reply)
 	}
 }
 

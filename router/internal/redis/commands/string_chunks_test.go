@@ -6,15 +6,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/fsmtest"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -33,19 +30,13 @@ func editedStringGenerator() generator {
 		})}
 }
 
-// In a namespace, jobs take heads and chunks from the router's cache. A router that is told a lower level runs the ops.
-func TestEditedStringsMatchRedisAtEachLevel(t *testing.T) {
+// In a namespace, jobs take heads and chunks from the router's cache.
+func TestEditedStringsMatchRedisInANamespace(t *testing.T) {
 	t.Cleanup(threshold.UseTiny())
 	redis := redistest.Redis70(t)
-	for seed, at := range []struct{ shard, told level.Level }{{level.Large, level.Large}, {level.Large, level.Large - 1}, {level.Large - 1, level.Large - 1}} {
-		store, policy := resptest.NewStore(), resptest.NamespacePolicy(false)
-		store.Data, policy.ShardsLevel = fsmtest.NewStore(fsmtest.Options{Level: at.shard}), uint32(at.told)
-		ours := resptest.Dial(t, store, func(c *resp.Config) {
-			resptest.InShop(c)
-			c.Guard.Enforce(policy)
-		})
-		g := editedStringGenerator()
-		redistest.Run(t, redistest.Dial(t, redis), ours, redistest.ThreeWays(uint64(seed), 1500, g.keys, g.draw))
+	for seed := range uint64(3) {
+		store, g := resptest.NewStore(), editedStringGenerator()
+		redistest.Run(t, redistest.Dial(t, redis), resptest.Dial(t, store, resptest.InShop), redistest.ThreeWays(seed, 1500, g.keys, g.draw))
 		if err := store.Data.Check(); err != nil {
 			t.Error(err)
 		}

@@ -3,7 +3,6 @@ package commands
 import (
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -16,8 +15,8 @@ import (
 // planned as a job. Any other command is planned as usual, and runs again if a store refuses it for a long string.
 
 // errTooLongToRead takes the place of a store's error, which is worded for gRPC and HTTP.
-var errTooLongToRead = redislimit.Value.Errorf("ERR the string is too long to be read whole: the limit is %d bytes, and %d below feature level %d; "+
-	"read it in parts with GETRANGE", collection.MaxLongString, MaxValueBytes, level.LongStrings)
+var errTooLongToRead = redislimit.Value.Errorf("ERR the string is too long to be read whole: the limit is %d bytes; "+
+	"read it in parts with GETRANGE", collection.MaxLongString)
 
 func (p *Planner) admitValue(value []byte) {
 	switch {

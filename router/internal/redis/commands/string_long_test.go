@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -193,23 +192,4 @@ func TestALongStringBesideOtherHashesNamesTheRemedy(t *testing.T) {
 		t.Error(got)
 	}
 	resptest.Exchange(t, c, "exists a b", ":0")
-}
-
-func TestBelowTheLevelOfLongStringsTheLimitStays(t *testing.T) {
-	policy := resptest.NamespacePolicy(false)
-	policy.ShardsLevel = uint32(level.LongStrings - 1)
-	c := resptest.Dial(t, resptest.NewStoreAt(level.LongStrings-1), func(c *resp.Config) {
-		resptest.InShop(c)
-		c.Guard.Enforce(policy)
-	})
-	c.Do(withLongWords("set full FULL")...)
-	c.Do("setbit", "bits", "40000000", "1")
-	for _, command := range []string{"set k LONG", "append full abc", "get bits", "getdel bits"} {
-		for _, way := range []string{"alone", "scripts"} {
-			if got := longWays[way](c, []string{command}); got[0] != '-' || !strings.Contains(got, "level 15") {
-				t.Errorf("%s, %s: %.200q", command, way, got)
-			}
-		}
-	}
-	resptest.Exchange(t, c, "exists k; strlen full; strlen bits", ":0 :4194302 :5000001")
 }

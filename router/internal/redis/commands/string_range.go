@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -10,20 +9,8 @@ import (
 )
 
 func planStrLen(p *Planner, args [][]byte) Reply {
-	if p.Caller.ShardsHave(level.Bitmaps) {
-		return p.op(args[1], collection.Op{Code: collection.StrLen})
-	}
-	p.Head(args[1])
-	return replyLength
+	return p.op(args[1], collection.Op{Code: collection.StrLen})
 }
-
-var replyLength = onString(func(w *wire.Writer, responses []*kvpb.Response) {
-	if got := responses[0].GetGet(); got.GetType() == kvpb.ValueType_VALUE_TYPE_BITMAP {
-		w.Fail("TRYAGAIN this router has not yet learned that the cluster has bitmaps")
-	} else {
-		w.Int(int64(got.GetLength()))
-	}
-})
 
 // onString returns a Reply that calls r only if the read has succeeded. If the key holds a collection, the Reply
 // writes WRONGTYPE instead. Use it for a get with OmitValue, for which the store does not check the key's type.
@@ -43,8 +30,7 @@ func planAppend(p *Planner, args [][]byte) Reply {
 }
 
 // replyNewLength replies with the string's new length after a command such as SETRANGE.
-var replyNewLength = onReason(kvpb.Reason_REASON_TOO_LARGE,
-	errStringTooBig+": a string has at most 512 MiB, and APPEND makes one of over 4 MiB only from feature level 15", replyNumber)
+var replyNewLength = onReason(kvpb.Reason_REASON_TOO_LARGE, errStringTooBig+": a string has at most 512 MiB", replyNumber)
 
 func planSetRange(p *Planner, args [][]byte) Reply {
 	offset, ok := wire.ParseInt(args[2])
@@ -62,7 +48,7 @@ func planSetRange(p *Planner, args [][]byte) Reply {
 	case offset > redisValueBytes-int64(len(args[3])):
 		return Fails(errStringTooBig)
 	case len(args[3]) <= MaxValueBytes && offset > MaxValueBytes-int64(len(args[3])):
-		return p.stringOp(args[1], op())
+		return p.op(args[1], op())
 	}
 	p.write(&write.Write{Op: shardcmd.SetRange, Key: args[1], Number: offset, Value: args[3]})
 	return p.editAtOffset(args[1], op, replyNewLength)
@@ -74,5 +60,10 @@ func planGetRange(p *Planner, args [][]byte) Reply {
 	if !ok1 || !ok2 {
 		return Fails(ErrNotInteger)
 	}
-	return p.stringOp(args[1], collection.Op{Code: collection.GetRange, Ints: []int64{start, end}})
+	return p.op(args[1], collection.Op{Code: collection.GetRange, Ints: []int64{start, end}})
+}
+
+// ReadsPart reports whether the request serves a command that reads a part of a string, such as GETBIT.
+func (req *KeyRequest) ReadsPart() bool {
+	return collection.CodeOf(req.Request.GetGet().GetOp()).OnString()
 }

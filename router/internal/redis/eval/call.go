@@ -69,9 +69,6 @@ type Call struct {
 	output []byte
 	// afterCommit holds the last run's commands that publish messages. They are executed once that run has committed.
 	afterCommit []Invocation
-	// wrote is true if the script, or an earlier command of the same job, has written a key. Call.reply then sets
-	// Script.hasWritten after the commit.
-	wrote bool
 }
 
 // ParseCall finds or compiles the script of a request, which may mean waiting for other routers. It returns
@@ -169,7 +166,6 @@ func (c *Call) run(j *Job) (err error) {
 	}
 	if err == nil && !j.tx.Dry() {
 		c.script.noteRun(j)
-		c.wrote = j.tx.Wrote()
 		err = j.Hold(len(c.output))
 	}
 	if err != nil {
@@ -194,9 +190,6 @@ func (c *Call) allowed(j *Job, args [][]byte) (allowed, known bool) {
 // reply publishes the script's messages and writes its return value. It runs after the commit, on the
 // connection's goroutine.
 func (c *Call) reply(w *wire.Writer, _ []*kvpb.Response) {
-	if c.wrote {
-		c.script.hasWritten.Store(true)
-	}
 	for _, in := range c.afterCommit {
 		c.session.conn.Run(wire.MemoryWriter(), in)
 	}

@@ -28,19 +28,17 @@ func TestScriptsThatWaitForOneKeyShareCommits(t *testing.T) {
 	})
 }
 
-// The cluster's level is too low for several tags and many keys.
 func TestScriptsOfOneRoundFailAlone(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		m := resptest.NewStore()
-		m.Old.Store(true)
 		m.Data.Put("{t}a", "0")
 		const count, large = "eval " + resptest.Increment + " 1 {t}a", "eval return(redis.call('setrange',KEYS[1],2999999,'x')) 1 "
 		got, _ := resptest.InOneRound(t, m, count,
-			"eval redis.call('incr',KEYS[1])redis.pcall('get','other') 1 {t}a",
+			"eval redis.call('incr',KEYS[1])redis.pcall('set',('k'):rep(65536),1) 1 {t}a",
 			"watch {t}a; multi; "+count+"; exec",
-			"eval for--[[]]i=1,(501)do--[[]]redis.call('incr',KEYS[1])redis.call('incr','{t}'..i)end 1 {t}a",
+			"eval redis.call('incr',KEYS[1])redis.call('incr','{t}1')string.rep('x',1e9) 1 {t}a",
 			large+"{t}x", large+"{t}y", large+"{t}z", count, "eval return(redis.call('exists','{t}1')) 1 {t}a")
-		if fmt.Sprint(got) != "[:1 -CROSSSLOT *-1 -ERR :3000000 :3000000 :3000000 :2 :0]" {
+		if fmt.Sprint(got) != "[:1 -ERR *-1 -ERR :3000000 :3000000 :3000000 :2 :0]" {
 			t.Errorf("safety violation: %v", got)
 		}
 	})

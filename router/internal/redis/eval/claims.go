@@ -17,9 +17,6 @@ import (
 //   - Hash holds the first partition hash.
 //   - Payload holds an 8-byte digest of each key, followed by the other hashes of 4 bytes each.
 //   - Cursor holds the number of digests.
-//
-// A router of an older release expects only hashes, and so reads each digest as two hashes. At worst that delays a
-// write needlessly.
 func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
 	op := &relaypb.Op{
 		Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hashes[0]),

@@ -127,22 +127,3 @@ func TestAKilledScriptDoesNotRunAgain(t *testing.T) {
 		t.Error(got)
 	}
 }
-
-// X23. Below level 3 stores take a conditional put, but no Txn. A script could then take a lock that none can release.
-func TestAScriptWhoseCommitsAreRefusedNeverCommitsAsAPut(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
-			if r.GetTxn() == nil {
-				return nil
-			}
-			return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "transactions need feature level 3"))
-		}), nil)
-		call := func() string { return c.Do("eval", "return redis.call('incr', KEYS[1])", "1", "k") }
-		refusal := call()
-		for i := range 20 {
-			if got := call(); got != refusal {
-				t.Fatalf("call %d: %s, after %s", i+2, got, refusal)
-			}
-		}
-	})
-}

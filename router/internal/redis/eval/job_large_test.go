@@ -10,7 +10,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -199,11 +198,9 @@ func TestACommitInPiecesIsWholeOrNothing(t *testing.T) {
 }
 
 func TestAJobThatCannotBeLargeEnoughWritesNothing(t *testing.T) {
-	old := resptest.NewStoreAt(level.Large - 1)
 	for want, s := range map[string]largeScene{
-		"writes more than 8126464 bytes; nothing was written: write less at once, or raise the cluster's": newLargeScene(t, old, 2048),
-		"needs more than the 33554432 bytes of memory":                                                    newLargeScene(t, resptest.NewStore(), 256),
-		"writes more than 83886080 bytes":                                                                 newLargeScene(t, resptest.NewStore(), 2048),
+		"needs more than the 33554432 bytes of memory": newLargeScene(t, resptest.NewStore(), 256),
+		"writes more than 83886080 bytes":              newLargeScene(t, resptest.NewStore(), 2048),
 	} {
 		s.expect("ERR 'eval' "+want, "eval", writeMiB, 0, 81)
 		s.expect(0, "exists", 1, "n")

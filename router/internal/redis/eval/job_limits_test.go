@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -114,11 +113,14 @@ func TestADeletingScriptPassesALowDiskAmongRefusedOnes(t *testing.T) {
 
 func limitCases() []limitCase {
 	value, longName := strings.Repeat("v", commands.MaxValueBytes), strings.Repeat("n", 64<<10)
-	largeList := withData("; rpush l "+value+"; rpush l "+value, func(c *resp.Config) { c.Store = resptest.NewStoreAt(level.Large - 1) })
 	largeString := "; set large " + value
 	neverWide := withData("", func(c *resp.Config) { c.WideAfterKeys = optimistic.MaxWideKeys })
 	littleMemory := func(c *resp.Config) { c.MaxHeldBytes = wire.MaxCommandBytes }
-	oldLevel := withData("", func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(nil) })
+	onlyDatabase0 := withData("", func(c *resp.Config) {
+		c.Guard = resptest.GuardWithQuota(nil)
+		c.Guard.SetBlockingKey([]byte("__db:"))
+	})
+	largeList := withData("; rpush l "+value+"; rpush l "+value, nil)
 	readOnly := &kvpb.SetModeRequest{Mode: &kvpb.Mode{Kind: kvpb.ModeKind_MODE_KIND_READ_ONLY, Epoch: 1}}
 	load := collection.LoadOp(collection.AppendPiece(nil, &collection.Piece{Type: collection.List, Elements: []collection.Element{{[]byte("a")}}}))
 	loadList := write.OpWrite([]byte("l"), collection.AppendOp(nil, &load), 0)
@@ -131,8 +133,8 @@ func limitCases() []limitCase {
 		{name: "read-only mode", command: "set n 1", want: "READONLY", scene: afterRequest(&kvpb.Request{Call: &kvpb.Request_SetMode{SetMode: readOnly}})},
 		{name: "key being restored", command: "lrange l 0 -1", want: "being restored", scene: afterRequest(loadList)},
 		{name: "flush disabled", command: "flushdb", want: "disabled", scene: withData("", func(c *resp.Config) { c.AllowFlush = false })},
-		{name: "level of SELECT", command: "select 1", want: "feature level", scene: oldLevel},
-		{name: "level of MOVE", command: "move s 1", want: "feature level", scene: oldLevel},
+		{name: "database of SELECT", command: "select 1", want: "only database 0", scene: onlyDatabase0},
+		{name: "database of MOVE", command: "move s 1", want: "only database 0", scene: onlyDatabase0},
 		{name: "evicted cursor", command: "scan 77", want: "unknown cursor"},
 
 		{name: "key of a string", command: "set " + longName + " 1", want: "the key has more"},
@@ -142,18 +144,13 @@ func limitCases() []limitCase {
 		{name: "value", command: "rpush n v" + value, want: "split it"},
 		{name: "long string beside another hash", command: "set n " + value + value, want: "one {tag}"},
 		{name: "appended value", command: "append b v", want: "exceed", scene: withData("; setbit b 4294967295 1", nil)},
-		{name: "offset", command: "setrange n 5000000 v", want: "maximum allowed size", scene: oldLevel},
-		{name: "bit offset", command: "setbit n 40000000 1", want: "bit offset", scene: oldLevel},
-		{name: "bit field", command: "bitfield n set u8 40000000 1", want: "bit offset", scene: oldLevel},
 		{name: "value of a bitmap", command: "get b", want: "in parts", scene: withData(longBitmap, nil)},
 		{name: "value of a bitmap in a queue", command: "get b", want: "in parts", scene: withLockedKeys},
 		{name: "range of a bitmap", command: "getrange b 0 -1", want: "in parts", scene: withData(longBitmap, nil)},
 		{name: "bitmap being restored", command: "setbit b 1 1", want: "being restored", scene: afterRequest(write.OpWrite([]byte("b"), firstOfBitmap(), 0))},
 		{name: "element being restored", command: "lindex l 0", want: "being restored", scene: afterRequest(loadList)},
 		{name: "member", command: "zadd z 1 n" + value, want: "use a shorter one"},
-		{name: "reply of a read", command: "lrange l 0 -1", want: "the reply would", scene: largeList},
-		{name: "reply of a pop", command: "lpop l 2", want: "the reply would", scene: largeList},
-		{name: "result of SORT", command: "sort l alpha", want: "bytes of elements", scene: largeList},
+		{name: "reply of a pop", command: "lpop l 2", want: "more than", scene: largeList},
 		{name: "channel", command: "publish " + longName + " m", want: "the channel"},
 		{name: "message", command: "publish c v" + value, want: "the message"},
 		{name: "names of commands", lua: "redis.call('command','info',string.byte(('x'):rep(300),1,300))", want: "name fewer"},
@@ -268,33 +265,34 @@ func TestAScriptThatIsTooLargeToCompileDiscardsItsTransaction(t *testing.T) {
 
 func TestAStringThatGrowsAfterItsLengthWasReadCutsNoTransaction(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		large := strings.Repeat("v", commands.MaxValueBytes)
-		for value, want := range map[string]string{large: "-EXECABORT :1", "short": "*2 job :6 :0"} {
-			m := resptest.NewStoreAt(level.LongStrings - 1)
+		longest := collection.Op{Code: collection.SetBit, Ints: []int64{1<<32 - 1, 1}}
+		for grows, want := range map[bool]string{true: "-EXECABORT :1", false: "*2 job :6 :0"} {
+			m := resptest.NewStore()
 			var changed atomic.Bool
 			c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-				if resptest.TxnOf(r) != nil && !changed.Swap(true) {
-					m.Data.Put("s", value)
+				if resptest.TxnOf(r) == nil || changed.Swap(true) {
+					return nil
+				}
+				m.Data.Put("s", "short")
+				if grows {
+					m.Do(write.OpWrite([]byte("s"), collection.AppendOp(nil, &longest), 0))
 				}
 				return nil
 			}), nil)
 			resptest.Run(c, queuedJob)
 			resptest.Exchange(t, c, "multi; lpop q; append s v; exec; llen q", "+OK +QUEUED +QUEUED "+want)
-			resptest.Exchange(t, c, "multi; set n "+large+"; append n v; exec; exists n", "+OK +QUEUED +QUEUED -EXECABORT :0")
 		}
 	})
 }
 
 func TestAnOrdinaryTransactionTakesOneRequest(t *testing.T) {
-	for _, l := range []level.Level{level.LimitStops - 1, level.Newest} {
-		m := resptest.NewStoreAt(l)
-		c := resptest.Dial(t, m, nil)
-		resptest.Run(c, "set a 1; set b x; rpush l x")
-		for _, commands := range []string{"get a; del a", "incr a; expire a 9", "setnx b 1; incr b; get l; getset a 2", "lpop l; getrange b 0 -1"} {
-			before := m.Count()
-			if got := resptest.Run(c, "multi; "+commands+"; exec"); got[0] != '*' || m.Count() != before+1 {
-				t.Errorf("level %d, %s: %q after %d requests", l, commands, got, m.Count()-before)
-			}
+	m := resptest.NewStore()
+	c := resptest.Dial(t, m, nil)
+	resptest.Run(c, "set a 1; set b x; rpush l x")
+	for _, commands := range []string{"get a; del a", "incr a; expire a 9", "setnx b 1; incr b; get l; getset a 2", "lpop l; getrange b 0 -1"} {
+		before := m.Count()
+		if got := resptest.Run(c, "multi; "+commands+"; exec"); got[0] != '*' || m.Count() != before+1 {
+			t.Errorf("%s: %q after %d requests", commands, got, m.Count()-before)
 		}
 	}
 }

@@ -30,13 +30,6 @@ type Script struct {
 	// router expects the next run to write too. Its reads then skip the Raft read round, because the commit will
 	// verify them.
 	writingRuns atomic.Uint32
-	// hasWritten is set once the script has committed a write. Until then, the script must commit as a transaction,
-	// even if a cheaper conditional put would do.
-	//
-	// The rule matters on a cluster whose feature level allows no transactions. Without the rule, simple scripts
-	// would succeed there while others failed. An application could then acquire a lock with one script, and be
-	// unable to release it with another.
-	hasWritten atomic.Bool
 }
 
 // These are the values of Script.scope. They say whether a script has used keys outside the partition hash of its
@@ -55,7 +48,7 @@ const (
 
 // usuallyWrites reports whether the next run of the script is expected to write (X23).
 func (s *Script) usuallyWrites() bool {
-	return s.hasWritten.Load() && s.writingRuns.Load() >= trustedRuns
+	return s.writingRuns.Load() >= trustedRuns
 }
 
 // noteRun records a successful run of the script. From such runs, the router predicts whether later calls will stay

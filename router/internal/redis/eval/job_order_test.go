@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -81,17 +80,6 @@ func TestScriptsThatKeepToTheirTagsRunConcurrently(t *testing.T) {
 		}
 		resptest.Exchange(t, c, pipeline, strings.TrimSpace(strings.Repeat(":1 ", calls+1)))
 	})
-}
-
-func TestBelowTheLevelOfWidePartsAScriptMayUseThousandsOfKeysWithoutTags(t *testing.T) {
-	c := resptest.Dial(t, resptest.NewStoreAt(level.WideParts-1), nil)
-	const fill = "for i = 1, tonumber(ARGV[1]) do redis.call('set', 'k' .. i, i) end return redis.call('exists', 'k1', 'k2')"
-	if got := c.Do("eval", fill, "0", "16385"); !strings.Contains(got, "more than 16384 keys") || c.Do("dbsize") != ":0\r\n" {
-		t.Errorf("%q", got)
-	}
-	if got := c.Do("eval", fill, "0", "16384"); got != ":2\r\n" || c.Do("dbsize") != ":16384\r\n" {
-		t.Errorf("%q", got)
-	}
 }
 
 // The store answers no read until it has been asked for all.

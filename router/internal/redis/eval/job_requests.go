@@ -13,7 +13,6 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/collection"
-	"github.com/miruvor/miruvor/shard/write"
 )
 
 // This file runs the requests of commands inside a job's transaction. Its exported methods may be called only while
@@ -135,11 +134,7 @@ func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 }
 
 func (j *Job) evaluate(req *commands.KeyRequest) (*kvpb.Response, error) {
-	request := req.Request
-	if req.Extract != nil {
-		request = write.OpRead(req.Key, req.Extract) // a job runs ops at any feature level
-	}
-	response, err := j.tx.Do(request)
+	response, err := j.tx.Do(req.Request)
 	if err != nil || !req.ReadsPart() {
 		return response, err
 	}

@@ -69,7 +69,7 @@ func TestAScriptRunsAgainIfItsKeysHaveGrownLarge(t *testing.T) {
 			for _, key := range []string{"a", "{a}b", "{a}c"} {
 				m.Data.Put(key, strings.Repeat("x", 3<<20))
 			}
-			return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, "")
+			return nil
 		}), nil)
 		resptest.Exchange(t, c, "eval return(redis.call('exists',unpack(KEYS))) 3 a {a}b {a}c", ":3")
 	})

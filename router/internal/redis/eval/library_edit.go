@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -129,10 +128,6 @@ func (e *LibraryEdit) load(sources [][]byte) (loaded []*library, _ error) {
 	caller, name := e.job.Caller(), e.job.submission.Name
 	if err := e.permit(); err != nil {
 		return nil, err
-	}
-	// Below that level, an older router's FLUSHALL or an older store's eviction could remove the key.
-	if !caller.ShardsHave(level.Functions) {
-		return nil, e.deny(redislimit.Level.Detail("functions need feature level %d: %s", level.Functions, level.Remedy))
 	}
 	if !e.database.HasOthers() {
 		justEnabled := kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "the cluster has just enabled functions: try again")

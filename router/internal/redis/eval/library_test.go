@@ -8,7 +8,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -113,14 +112,6 @@ func TestChangingLibrariesNeedsTheRightToWriteEveryKey(t *testing.T) {
 	dial("shop").Do("function", "load", source)
 	resptest.Exchange(t, clerk, "function flush; function delete f; function kill; fcall f 0 other; fcall f 0 own:n", "-NOPERM -NOPERM -NOPERM -NOPERM :1")
 	resptest.Exchange(t, clerk, "multi; incr own:n; function flush; exec; get own:n", "+OK +QUEUED +QUEUED -EXECABORT 1")
-}
-
-func TestLoadingALibraryNeedsItsFeatureLevel(t *testing.T) {
-	policy := resptest.NamespacePolicy(true)
-	policy.ShardsLevel = uint32(level.Spread)
-	c := routerFor(t, resptest.NewStore(), policy)("shop")
-	replies(t, c, "miructl cluster level raise", "function", "load", libraryOf("f", ""))
-	resptest.Exchange(t, c, "function flush; function list; fcall f 0", "+OK *0 -ERR")
 }
 
 func TestLibrariesAtAQuotaCanBeDeletedButNotLoaded(t *testing.T) {

@@ -114,30 +114,3 @@ func TestATransactionReadsManyBitsOfALargeStringBetweenItsEdits(t *testing.T) {
 		t.Errorf("%.200q", got)
 	}
 }
-
-// The guard names no level of the shards, so the router reads whole strings.
-func TestAnOrderedPipelineReadsAStringOnceForConsecutiveBits(t *testing.T) {
-	for _, refusesTxns := range []bool{false, true} {
-		var reads atomic.Int64
-		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
-			if refusesTxns && resptest.TxnOf(r) != nil {
-				return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, "planned")
-			}
-			for _, op := range resptest.TxnOf(r).GetThenOps() {
-				if op.GetGet() != nil {
-					reads.Add(1)
-				}
-			}
-			return nil
-		}), func(c *resp.Config) { c.Pipelines, c.Guard = resp.PipelinesOrdered, resptest.GuardWithQuota(nil) })
-		commands := strings.Split(strings.Repeat("getbit k 1;", 20)+"setbit k 1 1;"+strings.Repeat("getbit k 0;getbit k 1;", 10)+"getbit other 1", ";")
-		c.Send(resptest.Pipeline(commands...))
-		var replies strings.Builder
-		for range commands {
-			replies.WriteString(strings.Trim(c.Answer(), ":\r\n"))
-		}
-		if want := strings.Repeat("0", 21) + strings.Repeat("01", 10) + "0"; replies.String() != want || reads.Load() > 10 {
-			t.Errorf("%s after %d reads, want %s", &replies, reads.Load(), want)
-		}
-	}
-}

@@ -3,7 +3,6 @@ package execute
 import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -25,12 +24,12 @@ type edits struct {
 	copiedBytes int
 }
 
-func editsOf(r *kvpb.Request, caller *guard.Caller) (e edits) {
+func editsOf(r *kvpb.Request) (e edits) {
 	batch, ops := r.GetBatchWrite().GetWrites(), r.GetTxn().GetThenOps()
 	if len(batch)+len(ops) < minEditsForJob {
 		return e
 	}
-	lengths, hasChunks := map[string]int{}, caller.ShardsHave(level.Large)
+	lengths := map[string]int{}
 	add := func(w write.Write) {
 		setsFields := w.Op == command.Collection && collection.CodeOf(w.Value) == collection.SetBitFields
 		if !effect.IsEdit(w.Op) && !setsFields {
@@ -38,7 +37,7 @@ func editsOf(r *kvpb.Request, caller *guard.Caller) (e edits) {
 		}
 		length, edited := lengths[string(w.Key)]
 		e.repeated = e.repeated || edited
-		if hasChunks && collection.WorthChunks(length, level.Large) {
+		if collection.WorthChunks(length, level.Oldest) {
 			e.copiedBytes += collection.ChunkBytes
 		} else {
 			e.copiedBytes += length

@@ -101,7 +101,7 @@ func (x *execution) start(withoutJob bool) {
 
 func (x *execution) run() {
 	switch x.strategy {
-	case queued, onlyQueued, editing, confined:
+	case queued, onlyQueued, editing:
 		x.enqueue()
 	case longRead:
 		x.handleResponse(x.readLong(x.request.GetGet().Key, x.request.GetGet().Op))
@@ -188,8 +188,6 @@ func (x *execution) mayUse(next strategy) bool {
 		return x.edits.repeated && !x.noMoreJobs
 	case persistent:
 		return !x.exceedsStore
-	case confined:
-		return x.atomic != nil
 	default:
 		return false
 	}
@@ -199,9 +197,6 @@ func (x *execution) finish(response *kvpb.Response) {
 	if x.atomic != nil {
 		respondToEach(x.atomic, response, x.quiet)
 		return
-	}
-	if x.ops && response.GetError() == nil && !x.executor.HasCollections() {
-		x.executor.hasCollections.Store(true)
 	}
 	x.respond(response)
 }

@@ -56,9 +56,6 @@ type Executor struct {
 
 	config Config
 	runs   runGroups
-	// hasCollections is true once an op on a collection has succeeded, which proves that the cluster's feature level
-	// supports collections.
-	hasCollections atomic.Bool
 }
 
 // New returns an Executor.
@@ -128,7 +125,7 @@ type Request struct {
 // Start chooses the first strategy for a command, and starts the command. The outcome is passed to Request.Respond
 // for each request, or to Job.Done if the command is a job.
 func (e *Executor) Start(c *Client, cmd Command) {
-	switch edits := editsOf(cmd.Request.Request, c.Caller); {
+	switch edits := editsOf(cmd.Request.Request); {
 	case cmd.Function != nil:
 		e.submit(c, cmd.Function)
 	case cmd.Atomic != nil:
@@ -169,7 +166,3 @@ func (e *Executor) submit(c *Client, j *optimistic.Job) {
 	}
 	e.config.Runner.Submit(j)
 }
-
-// HasCollections reports whether an op on a collection has succeeded, which shows that the cluster's feature level
-// supports collections.
-func (e *Executor) HasCollections() bool { return e.hasCollections.Load() }

@@ -10,7 +10,7 @@ type Strategy = strategy
 
 const (
 	Direct, Queued, OnlyQueued, Persistent, Editing = direct, queued, onlyQueued, persistent, editing
-	Confined, Joined, Chained, PerCommand           = confined, joined, chained, perCommand
+	Joined, Chained, PerCommand                     = joined, chained, perCommand
 	LongRead, Located                               = longRead, located
 	StrategyCount                                   = strategyCount
 )

@@ -27,7 +27,7 @@ func (e *Executor) RunOverShards(c *Client, txn *kvpb.TxnRequest) (*kvpb.Respons
 	if !write.TxnWrites(txn) {
 		return e.readRun(c, txn)
 	}
-	if request := txnRequest(txn); write.ResultCannotBeKept(request) || editsOf(request, c.Caller).copiedBytes > maxCopiedBytes {
+	if request := txnRequest(txn); write.ResultCannotBeKept(request) || editsOf(request).copiedBytes > maxCopiedBytes {
 		return nil, Halves
 	}
 	return divisionOf(e.commitRun(c, txn))

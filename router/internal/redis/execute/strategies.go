@@ -32,8 +32,6 @@ const (
 	longRead
 	// located finds the matches of an LREM or LINSERT by a long read, and then writes if the list has not changed.
 	located
-	// confined runs a command such as MSET as a job, in a cluster that has no transactions over several hashes (X13).
-	confined
 	// joined is the strategy that merges commands of a pipeline into one request: those on one key, or consecutive ones
 	// that must take effect in order (X28). Package resp builds the request, and this package runs it like any other.
 	// If it is refused in the end, the commands may be retried one by one (merged.go).
@@ -67,12 +65,10 @@ var transitions = []transition{
 	{direct, on(transact.LockedOut, transact.ResultNotKept), queued},
 	{direct, on(transact.TooLarge), editing},
 	{direct, on(transact.TooLarge), onlyQueued},
-	// Below level.Transactions, a job still commits keys with one partition hash, and names the remedy for others.
-	{direct, on(transact.Unavailable), confined},
 
 	// Locks can succeed where a job kept conflicting, lacked memory for its reads, or exceeded the limits of jobs.
 	{queued, on(transact.Busy), direct},
-	{queued, on(transact.CrossShard, transact.TooLarge, transact.ResultNotKept), persistent},
+	{queued, on(transact.TooLarge, transact.ResultNotKept), persistent},
 
 	{onlyQueued, on(transact.Busy), onlyQueued},
 
@@ -86,8 +82,8 @@ var transitions = []transition{
 	// Only a job can hold back the writers that keep changing the list (X18), or has the limits for very many matches.
 	{located, on(transact.Busy, transact.TooLarge), queued},
 
-	// The refusal may be due to the size of the request, to the feature level, or to a single command (X43).
-	{joined, on(transact.TooLarge, transact.ResultNotKept, transact.Unimplemented, transact.CrossShard, transact.NotAllowed), perCommand},
+	// The refusal may be due to the size of the request, or to a single command (X43).
+	{joined, on(transact.TooLarge, transact.ResultNotKept, transact.Unimplemented, transact.NotAllowed), perCommand},
 	// A chain only saves commits, so it must not cause an error that the command alone would not get.
 	{chained, anyRefusal, perCommand},
 }

@@ -40,7 +40,7 @@ type path func(*scene, execute.Strategy, []*kvpb.Request) []*kvpb.Response
 var paths = map[execute.Strategy]path{
 	execute.Direct: (*scene).asTxn, execute.Persistent: (*scene).asTxn,
 	execute.Queued: (*scene).asTxn, execute.OnlyQueued: (*scene).asTxn, execute.Editing: (*scene).asTxn,
-	execute.Confined: (*scene).asTxn, execute.Joined: (*scene).asTxn,
+	execute.Joined:     (*scene).asTxn,
 	execute.PerCommand: (*scene).singly,
 	execute.LongRead:   (*scene).singly, execute.Located: (*scene).singly,
 	execute.Chained: (*scene).asChain,

@@ -104,10 +104,9 @@ func failed(reason kvpb.Reason) transact.Result {
 }
 
 var (
-	busy        = failed(kvpb.Reason_REASON_BUSY)
-	tooLarge    = failed(kvpb.Reason_REASON_TOO_LARGE)
-	lockedOut   = transact.Result{Response: busy.Response, Conflict: new(partition.Hash(0))}
-	unavailable = transact.Result{Response: failed(kvpb.Reason_REASON_CROSS_SHARD).Response, Unavailable: true}
+	busy      = failed(kvpb.Reason_REASON_BUSY)
+	tooLarge  = failed(kvpb.Reason_REASON_TOO_LARGE)
+	lockedOut = transact.Result{Response: busy.Response, Conflict: new(partition.Hash(0))}
 )
 
 func TestARefusalLeadsToTheNextStrategy(t *testing.T) {
@@ -119,13 +118,11 @@ func TestARefusalLeadsToTheNextStrategy(t *testing.T) {
 		{nil, "direct", false},
 		{[]transact.Result{busy}, "direct", true},
 		{[]transact.Result{tooLarge}, "direct queued", false},
-		{[]transact.Result{unavailable, unavailable}, "direct queued", true},
 		{[]transact.Result{lockedOut}, "direct queued", false},
 		{[]transact.Result{lockedOut, busy}, "direct queued direct", false},
 		{[]transact.Result{lockedOut, busy, lockedOut}, "direct queued direct", true},
 		{[]transact.Result{lockedOut, tooLarge}, "direct queued persistent", false},
 		{[]transact.Result{lockedOut, tooLarge, tooLarge}, "direct queued persistent", true},
-		{[]transact.Result{lockedOut, unavailable, unavailable}, "direct queued persistent", true},
 	} {
 		if got, failure := strategiesOfMSET(t, test.results...); got != test.want || (failure != nil) != test.fails {
 			t.Errorf("the strategies are %q with the error %v, want %q", got, failure, test.want)

@@ -29,7 +29,7 @@ func (r *Runner) WatchAbsent(keys [][]byte, o transact.Options) ([]*kvpb.Compare
 			<-done
 		}
 		for i, response := range responses {
-			if d := response.GetError(); d != nil && d.Reason != kvpb.Reason_REASON_UNIMPLEMENTED {
+			if d := response.GetError(); d != nil {
 				return nil, asRefusal(kvpb.Error(d))
 			}
 			compares = append(compares, compareOfAbsence(window[i], response.GetFetch()))
@@ -40,9 +40,6 @@ func (r *Runner) WatchAbsent(keys [][]byte, o transact.Options) ([]*kvpb.Compare
 
 // compareOfAbsence returns a plain comparison if the key exists by now, or if its store is too old to watch it.
 func compareOfAbsence(key []byte, got *kvpb.FetchResponse) *kvpb.Compare {
-	if got == nil {
-		return Unchanged(key, nil)
-	}
 	compare := Unchanged(key, got.Records[0])
 	if !got.Records[0].Found && len(got.Absences) > 0 {
 		compare.Absence = got.Absences[0]

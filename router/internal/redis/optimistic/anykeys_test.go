@@ -189,25 +189,6 @@ func TestNoJobRunsAgainAfterAnUnknownOutcome(t *testing.T) {
 	})
 }
 
-func TestRoundsAreConfinedOnlyWhileTheLevelIsTooLow(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		c, low := newCluster(t), true
-		c.instead = func(r *kvpb.Request) *transact.Result {
-			if low && r.GetTxn() != nil && write.CheckOneHash(r.GetTxn()) != nil {
-				return &transact.Result{Unavailable: true, Response: failure(kvpb.Reason_REASON_CROSS_SHARD, 0).Response}
-			}
-			return nil
-		}
-		if got := c.inOneRound("a", "a b", "c", "a"); got != "[ok CROSS_SHARD CROSS_SHARD ok] a=2 b= c=" || c.Conflicts.Load() != 0 {
-			t.Errorf("%s, with %d conflicts", got, c.Conflicts.Load())
-		}
-		low = false
-		if got := c.inOneRound("a b"); got != "[ok] a=3 b=1 c=" {
-			t.Errorf("a second later: %s", got)
-		}
-	})
-}
-
 func TestAJobJoinsTheOldestQueueThatHoldsOneOfItsHashes(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)

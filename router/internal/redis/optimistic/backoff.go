@@ -1,10 +1,6 @@
 package optimistic
 
-import (
-	"time"
-
-	"github.com/miruvor/miruvor/internal/level"
-)
+import "time"
 
 // A round backs off if it keeps conflicting although it holds a claim (X32). Claimed keys can still change: a flush
 // may remove them, or a router may have missed the claim. More attempts would only block the round's queue and the writers
@@ -89,15 +85,11 @@ func (r *round) backOff(contention *contention, c *conflict, conflicts int) {
 
 // errContested names the probable cause of a job's conflicts. A failed commit does not say which key has changed, or how.
 func (r *round) errContested(j *Job) error {
-	remedy := "try again"
-	if r.freeze.unsupported {
-		remedy = "use fewer keys at once, or " + level.Remedy
-	}
 	switch {
 	case r.freeze.expired:
-		return busy("the command's keys expired or changed before its commit in each of %d attempts; nothing was written: %s", j.conflicts, remedy)
+		return busy("the command's keys expired or changed before its commit in each of %d attempts; nothing was written: try again", j.conflicts)
 	case j.Evictable:
-		return busy("the command's keys were evicted or changed before its commit in each of %d attempts; nothing was written: %s", j.conflicts, remedy)
+		return busy("the command's keys were evicted or changed before its commit in each of %d attempts; nothing was written: try again", j.conflicts)
 	}
 	return busy("other writes changed the command's keys in each of %d attempts; nothing was written: try again", j.conflicts)
 }

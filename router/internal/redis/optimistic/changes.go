@@ -39,8 +39,6 @@ type changes struct {
 	writes []*kvpb.TxnOp
 	// ops is true if a write changes a collection.
 	ops bool
-	// renames is true if the commit includes the rename of a collection.
-	renames bool
 	// opWork estimates how many bytes the stores will process to execute the ops on collections (C11).
 	opWork int
 	// conditional is true if any write in the commit has the condition "the key exists". A write may need this

@@ -93,27 +93,21 @@ func TestAnExpiryThatPassesBeforeASharedCommitLeavesLaterJobsRight(t *testing.T)
 }
 
 func TestTheWritesOfManyJobsStayWithinTheLimitsOfATxn(t *testing.T) {
-	for _, confined := range []bool{false, true} {
-		waittest.InVirtualTime(t, func(t *testing.T) {
-			c := newCluster(t)
-			var jobs []func(*Tx) error
-			for range 200 {
-				jobs = append(jobs, writes(command.Increment, "a {a}1 {a}2 {a}3 {a}4 {a}5 {a}6 {a}7"))
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t)
+		var jobs []func(*Tx) error
+		for range 200 {
+			jobs = append(jobs, writes(command.Increment, "a {a}1 {a}2 {a}3 {a}4 {a}5 {a}6 {a}7"))
+		}
+		start := c.config.Start
+		c.config.Start = func(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
+			if txn := r.GetTxn(); len(txn.GetCompare())+len(txn.GetThenOps())+len(txn.GetElseOps()) > command.MaxBatch {
+				t.Errorf("an ordinary Txn has %d writes", len(txn.ThenOps))
 			}
-			start := c.config.Start
-			c.config.Start = func(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
-				if txn := r.GetTxn(); len(txn.GetCompare())+len(txn.GetThenOps())+len(txn.GetElseOps()) > command.MaxBatch {
-					t.Errorf("an ordinary Txn has %d writes", len(txn.ThenOps))
-				}
-				start(r, o, respond)
-			}
-			if confined {
-				c.confinedUntil.Store(new(time.Now().Add(time.Hour)))
-				c.config.StartTxn = nil
-			}
-			if err := c.together(jobs...); err != nil || c.data.WritesOf("{a}7") != 200 {
-				t.Errorf("confined: %v: %v, after %d writes", confined, err, c.data.WritesOf("{a}7"))
-			}
-		})
-	}
+			start(r, o, respond)
+		}
+		if err := c.together(jobs...); err != nil || c.data.WritesOf("{a}7") != 200 {
+			t.Errorf("%v, after %d writes", err, c.data.WritesOf("{a}7"))
+		}
+	})
 }

@@ -3,19 +3,17 @@ package optimistic
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
-	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/fsmtest"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -39,11 +37,8 @@ func (c *cluster) startBilled(user string, run func(*Tx) error) (*bill, <-chan e
 // listBytes is the least size of the list of withLongList, whose last element is "last".
 const listBytes = 2_000_000
 
-func withLongList(t *testing.T) *cluster { return withLongListAt(t, level.Newest) }
-
-func withLongListAt(t *testing.T, l level.Level) *cluster {
+func withLongList(t *testing.T) *cluster {
 	c := newCluster(t)
-	c.data = fsmtest.NewStore(fsmtest.Options{Level: l})
 	c.data.Do(pushMany("list", listBytes/100))
 	c.data.Do(opOn("list", collection.RPush, "last"))
 	return c
@@ -117,44 +112,25 @@ func TestACostlyJobCommitsAloneInTheNameOfItsUser(t *testing.T) {
 	})
 }
 
-// C11. Each op reads the whole list, and so stays far below the limit of one op.
+// C11. Each job stays far below the limit, and only their shared commit would exceed it.
 func TestACommitWithTooMuchWorkIsNeverSent(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		c := withLongListAt(t, level.Large-1)
-		search := sends(opOn("list", collection.LRem, 0, "last"), opOn("list", collection.RPush, "last"))
-		searches := func(tx *Tx, work int) error {
-			for tx.commitCost.work < work {
-				if err := search(tx); err != nil {
-					return err
-				}
-			}
-			return nil
+		const offset, fitting = 4_000_000, command.MaxOutput / 4_000_000
+		c := newCluster(t)
+		var jobs []func(*Tx) error
+		for i := range fitting + 1 {
+			jobs = append(jobs, sends(writeOn(fmt.Sprint("{a}", i), write.Write{Op: command.SetRange, Number: offset, Value: []byte("x")})))
 		}
-		if err := <-c.start("list", func(tx *Tx) error { return searches(tx, command.MaxOutput*9/10) }); err != nil {
+		if err := c.together(jobs...); err != nil {
 			t.Fatal(err)
 		}
-		sent := len(c.commits)
-		err := <-c.start("list", func(tx *Tx) error { return searches(tx, command.MaxOutput+1) })
-		applied := slices.ContainsFunc(c.commits[sent:], func(txn *kvpb.TxnRequest) bool { return len(txn.ThenOps) > 0 })
-		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_TOO_LARGE || applied {
-			t.Errorf("%v; the shard has got the ops: %v", err, applied)
-		}
-	})
-}
-
-func TestALongSearchCountsTowardsTheCommitIfTheShardRepeatsIt(t *testing.T) {
-	t.Cleanup(threshold.UseTiny())
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		work := 0
-		err := <-withLongListAt(t, level.Large-1).start("list", func(tx *Tx) error {
-			if err := sends(opOn("list", collection.LRem, 0, "last"))(tx); err != nil {
-				return err
+		for _, txn := range c.commits {
+			if len(txn.Compare) > fitting {
+				t.Errorf("a commit pads %d strings", len(txn.Compare))
 			}
-			work = tx.entries["list"].ops[0].work
-			return nil
-		})
-		if err != nil || work < listBytes {
-			t.Errorf("the op counts as %d bytes: %v", work, err)
+		}
+		if got := c.data.WritesOf(fmt.Sprint("{a}", fitting)); got == 0 {
+			t.Error("the last string was not written")
 		}
 	})
 }

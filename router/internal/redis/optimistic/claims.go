@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// ticketMark is the first character of each claim ID that this router issues. It makes these IDs sort after the
-	// purely random IDs that routers of release 0.2 issue. So the claims of those older routers have priority.
+	// ticketMark is the first character of each claim ID that this router issues. Routers order claims by their
+	// IDs, so all must use the same.
 	ticketMark = "~"
 	// ticketDigits is the width, in hexadecimal digits, of the sequence number (ticket) in a claim's ID. An ID
 	// consists of ticketMark, that number and a random suffix.

@@ -16,8 +16,8 @@ type ownClaim struct {
 	// id is empty until the round has begun a claim.
 	id     string
 	hashes map[partition.Hash]bool
-	// first is the partition hash that is listed first whenever the claim is sent to the routers. It never changes,
-	// because routers of release 0.2 read only the first hash of a claim.
+	// first is the partition hash that is listed first whenever the claim is sent to the routers. The message that
+	// ends the claim names only this one.
 	first partition.Hash
 	// keys holds the fingerprints of the claimed keys. It is nil until a conflict makes the round claim keys.
 	keys map[Fingerprint]bool

@@ -19,11 +19,10 @@ type clockCheck struct {
 	agreed atomic.Pointer[time.Time]
 }
 
-// compare notes the time that a shard has returned with a read. A store of an old release returns zero, and then the
-// router's clock is the only one.
+// compare notes the time that a shard has returned with a read.
 func (c *clockCheck) compare(shardMs uint64, now time.Time) {
 	switch {
-	case shardMs != 0 && now.Sub(time.UnixMilli(int64(shardMs))).Abs() > maxClockSkew:
+	case now.Sub(time.UnixMilli(int64(shardMs))).Abs() > maxClockSkew:
 		c.agreed.Store(nil)
 	case !c.trusts(now):
 		c.agreed.Store(new(now))

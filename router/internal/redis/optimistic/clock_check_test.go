@@ -27,8 +27,6 @@ func TestTheRoutersClockIsTrustedOnlyWhileShardsAgree(t *testing.T) {
 	expect("after a step back", waittest.StepWallClock(t, now, -time.Hour), false)
 	c.compare(uint64(now.Add(-time.Hour).UnixMilli()), now)
 	expect("after a disagreement", now, false)
-	c.compare(0, now)
-	expect("with a store that returns no time", now, true)
 }
 
 // The clocks agree, so the job reads a TTL by the router's clock. That clock may still lag a little.

@@ -1,7 +1,6 @@
 package optimistic
 
 import (
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -32,8 +31,6 @@ type nodes struct {
 	// sweeps holds the current job's read-ahead state for each collection, by key. A Sweep detects that the job is
 	// looping over a large collection, and decides which parts to prefetch.
 	sweeps map[string]*readahead.Sweep
-	// layoutLevels has the lowest feature level at which a shard builds the same tree as the jobs have, if that matters.
-	layoutLevels map[treeID]level.Level
 	// latestHeads has, by key, the head that came with the last fetch, for each sorted set that is being pruned.
 	latestHeads map[string][]byte
 	// bytes is the total memory of the data in nodes.fetched and nodes.changed.
@@ -108,16 +105,6 @@ func (n *nodes) apply(of treeID, c *tree.Changes, savepoint nodeUndo) {
 	for _, node := range c.Written {
 		change(node.Number, node.Data)
 	}
-}
-
-func (n *nodes) noteLayout(of treeID, l level.Level) {
-	if l <= n.layoutLevels[of] {
-		return
-	}
-	if n.layoutLevels == nil {
-		n.layoutLevels = map[treeID]level.Level{}
-	}
-	n.layoutLevels[of] = l
 }
 
 // save records the content of a collection's B+tree node before a change, for a rollback. It does nothing if u is nil

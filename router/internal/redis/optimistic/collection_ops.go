@@ -65,7 +65,6 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 		e.tree = s.tx.nodes.newTree()
 	}
 	s.tx.nodes.apply(e.treeID(), &c.Op.Changes, s.tx.savepoint.nodes)
-	s.tx.nodes.noteLayout(e.treeID(), c.Op.LayoutLevel)
 	return e, nil
 }
 
@@ -140,7 +139,7 @@ func errTooMuchWork(limit int64) error {
 // other jobs could then succeed without that job.
 func refusesOps(d *kvpb.ErrorDetail) bool {
 	switch d.GetReason() {
-	case kvpb.Reason_REASON_TOO_LARGE, kvpb.Reason_REASON_UNIMPLEMENTED, kvpb.Reason_REASON_CROSS_SHARD, kvpb.Reason_REASON_INVALID_ARGUMENT:
+	case kvpb.Reason_REASON_TOO_LARGE, kvpb.Reason_REASON_UNIMPLEMENTED, kvpb.Reason_REASON_INVALID_ARGUMENT:
 		return d.Kind == kvpb.Kind_KIND_REFUSED
 	}
 	return false

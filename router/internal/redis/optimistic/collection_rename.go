@@ -60,7 +60,7 @@ func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 func (tx *Tx) acceptRenames() {
 	for _, r := range tx.renames {
 		tx.accepted.writes = append(tx.accepted.writes, r.writes...)
-		tx.accepted.ops, tx.accepted.renames = true, true
+		tx.accepted.ops = true
 		tx.commitCost.work += r.bytes
 	}
 	tx.renames = nil

@@ -10,7 +10,7 @@ import (
 func (s *records) Search(key []byte, op *collection.Op) (collection.Reply, error) {
 	tx, e := s.tx, s.tx.entries[string(key)]
 	// A large job is the first of its round, so e.ops are all uncommitted changes of the key.
-	if large, err := tx.enlargeAt(key); !large {
+	if err := tx.Enlarge(); err != nil {
 		return nil, err
 	}
 	if e.tree != (treeID{}) || e.opBytes+op.Size() > collection.MaxOp/2 {

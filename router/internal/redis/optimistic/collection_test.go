@@ -235,21 +235,19 @@ func TestAfterARollbackOnlyTheJobThatCausedItFails(t *testing.T) {
 	})
 }
 
-func TestOpsBelowTheirLevelFailOnlyTheirJob(t *testing.T) {
+func TestOpsThatAShardDoesNotKnowFailOnlyTheirJob(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.instead = func(r *kvpb.Request) *transact.Result {
 			if !usesKey(r, "b") {
 				return nil
 			}
-			result := failure(kvpb.Reason_REASON_UNIMPLEMENTED, 'a')
-			result.Unavailable = true
-			return result
+			return failure(kvpb.Reason_REASON_UNIMPLEMENTED, 'a')
 		}
 		c.hold("a")
 		ops, plain := c.start("a", sends(opOn("b", collection.RPush, "1"))), c.start("a", writes(command.Increment, "a c"))
-		if refusal, err := <-ops, <-plain; kvpb.DetailOf(refusal).GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED || err != nil || c.Confined() {
-			t.Errorf("ops: %v; strings: %v; confined: %v", refusal, err, c.Confined())
+		if refusal, err := <-ops, <-plain; kvpb.DetailOf(refusal).GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED || err != nil {
+			t.Errorf("ops: %v; strings: %v", refusal, err)
 		}
 	})
 }

@@ -31,8 +31,6 @@ type commit struct {
 	ops bool
 	// opWork estimates how many bytes the stores will process to execute the commit's ops on collections (C11).
 	opWork int
-	// renames is true if the commit renames collections.
-	renames bool
 	// versionKeys lists the written keys that the router wants to cache. The commit's response includes their new
 	// versions, which the cache needs.
 	versionKeys [][]byte
@@ -63,9 +61,9 @@ func (tx *Tx) commitRequest() commit {
 	} else {
 		tx.requestVersions(&c)
 	}
-	c.ops, c.renames = tx.accepted.ops, tx.accepted.renames
+	c.ops = tx.accepted.ops
 	c.opWork = tx.accepted.opWork
-	c.wideParts = !c.oneHash && c.opWork > command.MaxOutput && tx.hasWideParts()
+	c.wideParts = !c.oneHash && c.opWork > command.MaxOutput && tx.Extended()
 	c.txn.NonAtomic = !c.ops && !tx.accepted.conditional
 	c.small = c.small || (tx.speculative && len(writes) > 0 && c.oneHash && tx.listed.isEmpty())
 	if c.ops || len(c.txn.Compare)+len(c.txn.ThenOps)+len(c.txn.ElseOps) > command.MaxBatch {
@@ -117,7 +115,7 @@ func (tx *Tx) comparison() commit {
 	// drawbacks outweigh that:
 	//   - A single-shard Txn needs a Raft log entry even if it writes nothing (X12).
 	//   - The values that it returns bypass the router's cache, which would stay stale.
-	c.small = c.oneHash && len(tx.entries) <= smallTx.keys && !tx.speculative
+	c.small = c.oneHash && len(tx.entries) <= smallTxKeys && !tx.speculative
 	if c.small && !heads && tx.compared <= maxRereadKeys && tx.readBytes <= maxRereadBytes {
 		for _, compare := range c.txn.Compare {
 			c.txn.ElseOps = append(c.txn.ElseOps, write.ToTxn(getRequest(compare.Key)))
@@ -160,7 +158,7 @@ func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 	if !c.small {
 		o.Wide = c.wideParts
 		result := r.callOverAnyKeys(request, o)
-		return result.Response, r.fallBackToCopy(c, r.errorOverAnyKeys(request, result, c.hash, c.ops))
+		return result.Response, errorOverAnyKeys(request, result, c.hash, c.ops)
 	}
 	response := r.call(request, o)
 	return response, c.errorOfTxn(response)
@@ -171,9 +169,8 @@ func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 func (c *commit) errorOfTxn(response *kvpb.Response) error {
 	reads := c.txn.ElseOps
 	switch d := response.GetError(); {
-	// ElseOps run only after a version check has failed, so a reply that is too large is a conflict. An older store
-	// names no limit.
-	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE && (d.Limit == "" || d.Limit == string(redislimit.Reply)):
+	// ElseOps run only after a version check has failed, so a reply that is too large is a conflict.
+	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE && d.Limit == string(redislimit.Reply):
 		return &conflict{hash: c.hash}
 	case d != nil:
 		return kvpb.Error(d)
@@ -213,19 +210,14 @@ func (r *Runner) callOverAnyKeys(request *kvpb.Request, o transact.Options) tran
 	return <-results
 }
 
-// errorOverAnyKeys converts the result of a commit that may span shards to an error, or to nil after success. If the
-// cluster cannot run cross-shard transactions, it calls Confine to restrict rounds to one partition hash. It then
-// returns a conflict, so that the jobs run again under that restriction.
-func (r *Runner) errorOverAnyKeys(request *kvpb.Request, result transact.Result, hash partition.Hash, hasOps bool) error {
+// errorOverAnyKeys converts the result of a commit that may span shards to an error, or to nil after success.
+func errorOverAnyKeys(request *kvpb.Request, result transact.Result, hash partition.Hash, hasOps bool) error {
 	if result.Conflict != nil {
 		hash = *result.Conflict
 	}
 	switch d, refusal := result.Response.GetError(), result.Refusal(); {
 	case hasOps && refusesOps(d):
 		return opsRefused{kvpb.Error(d)}
-	case refusal == transact.Unavailable:
-		r.Confine()
-		return &conflict{confine: true}
 	case refusal == transact.LockedOut:
 		return &conflict{hash: hash}
 	case d != nil:

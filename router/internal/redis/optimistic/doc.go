@@ -52,5 +52,4 @@
 //	jobs with too many keys or bytes                size.go, wide.go, large*.go
 //	what a spreading would make too large           spreading.go
 //	what a job is charged                           charge.go
-//	what happens if the feature level is too low    fallback.go
 package optimistic

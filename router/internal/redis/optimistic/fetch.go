@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -147,7 +146,7 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 	return tx.dry.countMiss(tx, l.key)
 }
 
-// askShard reads a key's metadata, for the feature level and the time of its shard.
+// askShard reads a key's metadata, for the time of its shard.
 func (tx *Tx) askShard(key []byte) *kvpb.Response {
 	get := &kvpb.GetRequest{Key: key, WithHead: true, OmitValue: true}
 	return tx.readOnce(&kvpb.Request{Call: &kvpb.Request_Get{Get: get}})
@@ -264,7 +263,6 @@ func (tx *Tx) addFetched(result fetched) error {
 	if got := result.response.GetFetchNodes(); got != nil {
 		return tx.addNodes(result.key, got)
 	}
-	tx.pages.level = max(tx.pages.level, level.Of(result.response.GetGet().GetLevel()))
 	tx.noteShardTime(result.response.GetGet().GetNowMs())
 	if tx.usesCacheFor(result.key) {
 		tx.runner.cache.Verify(result.key, result.response.GetGet())

@@ -33,13 +33,11 @@ type ownFreeze struct {
 	keys map[ident.ShardID][]byte
 	// expired says that a key of the last failed attempt has expired during it.
 	expired bool
-	// unsupported says that a shard's feature level is too low.
-	unsupported bool
 	// end is nil unless the current attempt has begun a freeze. It does not block.
 	end func()
 }
 
-func (f *ownFreeze) isNeeded() bool { return len(f.keys) > 0 && !f.unsupported }
+func (f *ownFreeze) isNeeded() bool { return len(f.keys) > 0 }
 
 // planFreeze follows a conflict, and reports whether the next attempt will freeze further shards.
 //
@@ -49,7 +47,7 @@ func (r *round) planFreeze(tx *Tx, conflicts int) (grown bool) {
 	f.expired = tx.hasExpiredRead()
 	evictable := r.isEvictable()
 	isExposed := len(tx.reads)+tx.listed.keys >= freezeAtOnceKeys || tx.wide || r.isSlow() || conflicts > claimAfter
-	if f.unsupported || (len(f.keys) == 0 && (!isExposed || (!f.expired && !evictable))) {
+	if len(f.keys) == 0 && (!isExposed || (!f.expired && !evictable)) {
 		return false
 	}
 	if f.keys == nil {
@@ -123,7 +121,6 @@ func (r *round) beginFreeze(tx *Tx) {
 			tx.freezeID, f.end = id, f.runner.keepFreeze(id, keys)
 			break
 		}
-		f.unsupported = d.GetReason() == kvpb.Reason_REASON_UNIMPLEMENTED
 		f.runner.setFreeze(id, keys, kvpb.FreezeStep_FREEZE_STEP_END, time.Now().Add(freezeLease), func(*kvpb.Response) {})
 		pause := backoff.Delay(firstFreezePause, maxFreezePause, tries, rand.Uint64())
 		if d != nil || time.Until(until) < pause {

@@ -3,8 +3,6 @@ package optimistic
 import (
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -17,8 +15,6 @@ import (
 // log entry holds: in pieces if its keys have one hash (large_commit.go), and otherwise one entry for each shard (X50).
 type large struct {
 	on bool
-	// level is the feature level of one of the job's shards, or zero until the job has reached a limit.
-	level level.Level
 	// oversized is set once no ordinary commit can hold the job's writes.
 	oversized bool
 	// inPieces is set once only a commit in pieces can hold them. All the job's keys must then have the hash.
@@ -37,9 +33,6 @@ type large struct {
 	comparedAtCheck int
 }
 
-// unsupported reports whether the feature level has proved too low for a large job.
-func (l *large) unsupported() bool { return l.level != 0 && l.level < level.Large }
-
 // errNotFirst postpones a job to the next round. No client sees it.
 var errNotFirst = tooLarge{errors.New("only the first job of a round can be large")}
 
@@ -49,65 +42,35 @@ func (tx *Tx) Large() bool { return tx.large.on }
 // Extended reports whether the current job has WideTimes the usual time, because it is wide or large.
 func (tx *Tx) Extended() bool { return tx.wide || tx.large.on }
 
-// Enlarge makes the current job [large], and reports whether the cluster allows that. The job must have used a key.
-func (tx *Tx) Enlarge() (bool, error) {
-	for _, e := range tx.entries {
-		return tx.enlargeAt(e.key)
-	}
-	return tx.large.on, nil
-}
-
-func (tx *Tx) enlargeAt(key []byte) (bool, error) {
+// Enlarge makes the current job [large].
+func (tx *Tx) Enlarge() error {
 	switch {
 	case tx.dry.on:
-		return false, tx.dry.guess()
-	case tx.large.on, tx.large.unsupported(), tx.confined:
-		return tx.large.on, nil
+		return tx.dry.guess()
+	case tx.large.on:
+		return nil
 	case tx.limit != largeTx:
-		return false, errNotFirst
-	}
-	if err := tx.learnLevel(key); err != nil {
-		return false, err
+		return errNotFirst
 	}
 	tx.mu.Lock()
-	tx.large.on = !tx.large.unsupported()
+	tx.large.on = true
 	tx.mu.Unlock()
-	if tx.large.on {
-		tx.extendDeadline()
-	}
-	return tx.large.on, nil
-}
-
-// learnLevel sets large.level from a key's shard. Cached and scanned records do not tell the level.
-func (tx *Tx) learnLevel(key []byte) error {
-	if tx.large.level != 0 {
-		return nil
-	}
-	known := tx.reads[string(key)].GetLevel()
-	if known == 0 {
-		response := tx.askShard(key)
-		if d := response.GetError(); d != nil {
-			tx.readFailed = true
-			return asRefusal(kvpb.Error(d))
-		}
-		known = response.GetGet().GetLevel()
-	}
-	tx.large.level = level.Of(known)
+	tx.extendDeadline()
 	return nil
 }
 
 // enlargeIfDue follows each command of a job.
-func (tx *Tx) enlargeIfDue() (err error) {
+func (tx *Tx) enlargeIfDue() error {
 	switch work := tx.commitCost.work; {
 	case int64(work) > command.MaxPiecedWork:
 		return tooLarge{errTooMuchWork(command.MaxPiecedWork)}
-	case tx.large.on, tx.large.unsupported():
+	case tx.large.on:
 	case work > command.MaxOutput-command.MaxBatchBytes,
 		tx.readBytes+tx.nodes.bytes-tx.large.bytesBefore > MaxCommitBytes,
 		tx.limit == largeTx && tx.commitBytes+(len(tx.entries)+tx.writes)*framingBytes > piecedBytes.Get():
-		_, err = tx.Enlarge()
+		return tx.Enlarge()
 	}
-	return err
+	return nil
 }
 
 // UsePieces lets the current job write up to MaxLargeBytes, and reports whether that is possible. All keys of the job
@@ -121,9 +84,11 @@ func (tx *Tx) UsePieces(key []byte) (bool, error) {
 	if tx.limit == largeTx && !tx.hasOnlyHash(e.hash) {
 		return false, nil
 	}
-	tx.large.hash = e.hash
-	tx.large.inPieces, err = tx.enlargeAt(key)
-	return tx.large.inPieces, err
+	if err := tx.Enlarge(); err != nil {
+		return false, err
+	}
+	tx.large.hash, tx.large.inPieces = e.hash, true
+	return true, nil
 }
 
 // InPieces reports whether UsePieces has succeeded.

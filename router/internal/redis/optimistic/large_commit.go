@@ -1,7 +1,6 @@
 package optimistic
 
 import (
-	"cmp"
 	"math/rand/v2"
 
 	"github.com/miruvor/miruvor/internal/redislimit"
@@ -14,7 +13,7 @@ import (
 
 // checkOrUsePieces is like Tx.check, but changes to a commit in pieces (X34) or in wide parts (X50) where that lifts
 // the limit.
-func (tx *Tx) checkOrUsePieces(key []byte, keys int, s size) error {
+func (tx *Tx) checkOrUsePieces(keys int, s size) error {
 	if keys > MaxWideKeys || (keys > tx.limit.keys && !tx.wide) {
 		return tx.check(keys, s)
 	}
@@ -22,29 +21,18 @@ func (tx *Tx) checkOrUsePieces(key []byte, keys int, s size) error {
 		if tx.check(keys, s) == nil {
 			return nil
 		}
-		if ok, err := tx.outgrow(key); !ok {
-			return cmp.Or(err, tx.check(keys, s)) // only now does the check know which remedy applies
+		if err := tx.Enlarge(); err != nil {
+			return err
 		}
+		tx.large.oversized = true
 	}
 	switch {
-	case tx.countedComparisons(keys)+keys+s.writes > command.MaxWideOps:
+	case keys+s.writes > command.MaxWideOps:
 		return tx.tooManyOps()
 	case s.commitBytes > MaxLargeBytes:
 		return tooLarge{tx.exceeds(redislimit.Commit, "writes more than %d bytes; nothing was written: write less at once", MaxLargeBytes)}
 	}
 	return nil
-}
-
-// outgrow lets the current job exceed an ordinary commit, and reports whether that is possible.
-func (tx *Tx) outgrow(key []byte) (bool, error) {
-	if ok, err := tx.enlargeAt(key); !ok {
-		return false, err
-	}
-	if !tx.hasWideParts() {
-		return tx.UsePieces(key)
-	}
-	tx.large.oversized = true
-	return true, nil
 }
 
 // needsPieces reports whether a commit must be sent in pieces.

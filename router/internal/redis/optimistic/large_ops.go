@@ -28,7 +28,8 @@ func (s *records) Enlarge(key []byte, code collection.Code, stored *collection.S
 	if code.Writes() {
 		stored.Large, err = s.tx.UsePieces(key)
 	} else {
-		stored.Large, err = s.tx.enlargeAt(key)
+		err = s.tx.Enlarge()
+		stored.Large = err == nil
 	}
 	e := s.tx.entries[string(key)]
 	op := &largeOp{tx: s.tx, tree: e.treeID(), hash: e.hash, writes: code.Writes(), siblings: map[uint64][]uint64{}}

@@ -1,37 +1,21 @@
 package optimistic
 
-import (
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/redislimit"
-	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/shard/command"
-)
+import "github.com/miruvor/miruvor/shard/command"
 
 // A job that uses a long string is [large] (C44). It keeps a string that it has put as a plain value, and commits that
 // as one Put, from which the shard builds the bitmap.
 
 // AllowLong implements effect.LongStrings.
-func (s *records) AllowLong(key []byte) (bool, error) {
-	if s.tx.dry.on {
-		return false, s.tx.dry.guess()
-	}
-	if err := s.tx.learnLevel(key); err != nil || s.tx.large.level < level.LongStrings {
-		return false, err
-	}
-	return s.tx.enlargeAt(key)
+func (s *records) AllowLong([]byte) (bool, error) {
+	err := s.tx.Enlarge()
+	return err == nil, err
 }
 
 // admitLongPut prepares the job for putting a long string, or returns the error that ends the job.
 func (s *records) admitLongPut(key []byte, bytes int) error {
 	s.tx.large.longestPut = max(s.tx.large.longestPut, bytes)
-	switch allowed, err := s.AllowLong(key); {
-	case err != nil:
+	if err := s.tx.Enlarge(); err != nil || bytes <= MaxCommitBytes {
 		return err
-	case !allowed:
-		return kvpb.Error(redislimit.Level.Detail("a value of more than %d bytes needs feature level %d; nothing was written: %s",
-			command.MaxValue, level.LongStrings, level.Remedy))
-	case bytes <= MaxCommitBytes:
-		return nil
 	}
 	if inPieces, err := s.tx.UsePieces(key); inPieces || err != nil {
 		return err

@@ -33,11 +33,11 @@ const (
 	framingBytes = 64
 )
 
+// smallTxKeys is the most keys of a commit that is sent as a single-shard Txn (T1), each with one version check and one
+// write.
+const smallTxKeys = 500
+
 var (
-	// smallTx is the size limit of a commit that is sent as a single-shard Txn (T1). It allows 500 keys, each with
-	// one version check and one write. All commits have this limit while the cluster's feature level is too low for
-	// cross-shard transactions (fallback.go).
-	smallTx = limit{500, 1000}
 	// sharedTx limits the keys and operations of a commit that several jobs share. 2000 keys are enough for a few
 	// hundred script calls of a task queue such as BullMQ.
 	sharedTx = limit{2000, command.MaxTxnOps}
@@ -158,10 +158,6 @@ const validateEvery = 50 * time.Millisecond
 // read from the shard succeeds. Without the limit, a shard that serves reads but refuses commits would make the job
 // park and resume over and over.
 const maxTimesParked = 8
-
-// confineTime is how long a router avoids a feature that a shard has refused as unsupported, such as cross-shard
-// transactions. Afterwards the router tries the feature again, in case the feature level has been raised.
-const confineTime = time.Second
 
 // These limits apply to a round that keeps conflicting. The round first announces a claim (claims*.go). If that does
 // not help, it backs off: it ends, and its jobs try again later (backoff.go).

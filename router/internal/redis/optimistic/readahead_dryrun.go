@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/shard/collection/tree"
@@ -85,7 +84,7 @@ type dryRuns struct {
 func (d *dryRuns) beginJob(tx *Tx, j *Job) {
 	d.patience, d.misses, d.hits = 0, 0, -1
 	d.lastMiss = nil
-	d.readsMany = j.DryRunner != nil && !tx.confined
+	d.readsMany = j.DryRunner != nil
 	if d.readsMany {
 		d.patience = min(dryRunAfterMisses, 1+tx.runner.config.WideAfterKeys/2)
 	}
@@ -115,9 +114,9 @@ func (d *dryRuns) countMiss(tx *Tx, key []byte) error {
 	return errManyMisses
 }
 
-// prepareReads learns from the record of one key how the shards can serve many reads.
+// prepareReads decides how the shards will serve many reads, beginning at a key.
 func (d *dryRuns) prepareReads(tx *Tx, key []byte) {
-	d.smallReads = level.Of(tx.reads[string(key)].GetLevel()) >= level.Large && tx.chunkConflicts < maxChunkConflicts
+	d.smallReads = tx.chunkConflicts < maxChunkConflicts
 	tx.pages.open(tx, key)
 }
 

@@ -5,7 +5,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
@@ -32,8 +31,6 @@ type Rights interface {
 type pageReader struct {
 	// allowance is that of the current job.
 	allowance readahead.Allowance
-	// level is the highest feature level that a read of the attempt has shown.
-	level level.Level
 	// shards is the number of shards in the cluster, or zero until it is needed.
 	shards int
 
@@ -41,7 +38,7 @@ type pageReader struct {
 	opened bool
 	// hash is the partition hash of that key.
 	hash partition.Hash
-	// usable is true if the shard's feature level lets jobs read by range scans, and no scan has failed.
+	// usable is true if the time of that key's shard is known, and no scan has failed.
 	usable bool
 	// prefixes holds the distinct beginnings of keys, up to their tag, within which jobs that are not wide have scanned.
 	prefixes []string
@@ -64,21 +61,17 @@ type pageReader struct {
 	loaded readahead.Pages
 	// bytes is the memory that the scan results take. It counts toward the memory of the Tx.
 	bytes int
-	// "reads" is the number of records in Tx.reads that came from range scans. A job with very many keys needs no
-	// version check for each of these records, because its commit checks whole ranges (wide.go).
-	reads int
 	// readKeyBytes is the total length of the keys that jobs have read through range scans. checkWide subtracts it
 	// from the commit's estimated size, because a commit that checks whole ranges does not list these keys.
 	readKeyBytes int
 }
 
-// open prepares for range scans around a key, and reports whether they are possible. They need a key with a {tag},
-// and a shard with the feature level WideTxns.
+// open prepares for range scans around a key, and reports whether they are possible. They need a key with a {tag}.
 //
-// The first call for such a key learns the shard's level, by a get if necessary. It also records the shard's time
-// for computing TTLs, because scans do not return that time.
+// The first call for such a key records the shard's time for computing TTLs, by a get if necessary, because scans do
+// not return that time.
 func (p *pageReader) open(tx *Tx, key []byte) bool {
-	if readahead.TagPrefix(key) == nil || tx.confined {
+	if readahead.TagPrefix(key) == nil {
 		return false
 	}
 	if p.opened {
@@ -89,7 +82,7 @@ func (p *pageReader) open(tx *Tx, key []byte) bool {
 	if got.GetNowMs() == 0 {
 		got = tx.askShard(key).GetGet()
 	}
-	p.usable = level.Of(got.GetLevel()) >= level.WideTxns
+	p.usable = got != nil
 	if p.usable && tx.clock.shardMs(p.hash) == 0 {
 		tx.clock.set(p.hash, got.NowMs)
 	}
@@ -164,7 +157,6 @@ func (p *pageReader) take(tx *Tx, key []byte, r read) (noEntry bool, err error) 
 	}
 	// From here on, tx.readBytes counts the value.
 	if r.paged {
-		p.reads++
 		p.readKeyBytes += len(key)
 		p.bytes -= len(r.Value)
 	} else {
@@ -212,7 +204,7 @@ func (p *pageReader) learnTime(tx *Tx, key []byte) error {
 // mayScan reports whether a job that is not wide can afford the pages around a key, from so many shards.
 func (p *pageReader) mayScan(tx *Tx, shards int) bool {
 	usedKeys := len(tx.undo) * max(1, MaxKeys/tx.runner.config.WideAfterKeys) // a test's small jobs reach pages too
-	return p.allowance.Covers(usedKeys, shards) && p.hasMemory(tx) && !tx.confined
+	return p.allowance.Covers(usedKeys, shards) && p.hasMemory(tx)
 }
 
 func (p *pageReader) hasMemory(tx *Tx) bool {
@@ -225,7 +217,7 @@ func (p *pageReader) readAhead(tx *Tx, key []byte) {
 		p.usable = p.tryScans(tx, &p.loaded, &p.bytes, tagRange(key), key, 1)
 		return
 	}
-	if p.ofAllEnded || p.level < level.WideParts {
+	if p.ofAllEnded {
 		return
 	}
 	if p.shards == 0 {
@@ -272,7 +264,7 @@ func (p *pageReader) mustScan(tx *Tx, key []byte) bool {
 	if p.open(tx, key) {
 		return p.loaded.Len() < maxTagPages || p.loaded.Covers(key)
 	}
-	return tx.hasWideParts() && (p.loaded.Len() < command.MaxRanges-2 || p.loaded.Covers(key))
+	return p.loaded.Len() < command.MaxRanges-2 || p.loaded.Covers(key)
 }
 
 // fetch reads the pages around a key for a wide job.

@@ -7,11 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
-	"github.com/miruvor/miruvor/shard/fsmtest"
 )
 
 // withSpreadKeys returns a cluster with the keys a0 to a99, and a function that reads a0 to a119.
@@ -78,16 +76,6 @@ func TestPagesOfAllShardsGiveWayToTheJobsOwnMemory(t *testing.T) {
 		synctest.Wait()
 		if err != nil || held < memory/16 || held > memory/4 || c.config.Budget.Used() != 0 {
 			t.Errorf("%v; the Tx has held %d bytes, and %d are not released", err, held, c.config.Budget.Used())
-		}
-	})
-}
-
-func TestAnOlderClusterGetsNoPagesOfAllShards(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		c, read := withSpreadKeys(t)
-		c.data = fsmtest.NewStore(fsmtest.Options{Level: level.WideParts - 1})
-		if err := <-c.start("a0", read); err != nil || len(c.reads) != 120 {
-			t.Errorf("%v after %d gets", err, len(c.reads))
 		}
 	})
 }

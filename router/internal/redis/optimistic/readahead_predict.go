@@ -25,7 +25,7 @@ type Call interface {
 // the reads of "example", a script call that has just run. It covers only the waiting jobs with the same script and
 // user. An attempt makes at most one prediction per script.
 func (tx *Tx) predict(example *Job, waiting []*Job) {
-	if example.Call == nil || tx.confined || len(tx.predicted) == maxPredictions || slices.Contains(tx.predicted, example.Call.Function()) {
+	if example.Call == nil || len(tx.predicted) == maxPredictions || slices.Contains(tx.predicted, example.Call.Function()) {
 		return
 	}
 	tx.predicted = append(tx.predicted, example.Call.Function())

@@ -3,7 +3,6 @@ package optimistic
 import (
 	"bytes"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -23,7 +22,7 @@ import (
 // usesCacheFor reports whether the round uses the router's cache for this key. If so, it may read the key
 // speculatively, and it updates the cached record after its commit.
 func (tx *Tx) usesCacheFor(key []byte) bool {
-	return tx.runner.cache.Covers(key) && !tx.confined
+	return tx.runner.cache.Covers(key)
 }
 
 // speculate tries a speculative read of a key for the job. It returns false if the key must be read from its shard
@@ -131,9 +130,9 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 	}
 	cache, trees := tx.runner.cache, tx.nodes.byTree()
 	store := func(key string, record *kvpb.GetResponse, of treeID) {
-		// A shard at a lower level has built another tree, whose nodes must never be mixed with the router's (C30).
-		// So may a shard that was still pruning the set (C37).
-		if !isCacheable(record) || level.Of(record.Level) < tx.nodes.layoutLevels[of] || awaitsPrune(tx.reads[of.storedAt].GetResponse) {
+		// A shard that was still pruning the set may have built another tree, whose nodes must never be mixed with the
+		// router's (C37).
+		if !isCacheable(record) || awaitsPrune(tx.reads[of.storedAt].GetResponse) {
 			cache.Remove(key)
 			return
 		}
@@ -161,9 +160,7 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 		switch got := versions[key]; {
 		case !e.written:
 		case got.GetFound():
-			record := recordOf(got, e.typ, e.value)
-			record.Level = tx.reads[key].GetLevel()
-			store(key, record, e.treeID())
+			store(key, recordOf(got, e.typ, e.value), e.treeID())
 		default:
 			cache.Remove(key)
 		}
@@ -172,7 +169,7 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 
 // recordOf builds a record for the cache from the metadata of a response, and a copy of the value.
 func recordOf(got *kvpb.GetResponse, t collection.Type, value []byte) *kvpb.GetResponse {
-	return &kvpb.GetResponse{Found: true, Version: got.Version, ExpiryMs: got.ExpiryMs, Level: got.Level, Type: kvpb.ValueType(t), Value: bytes.Clone(value)}
+	return &kvpb.GetResponse{Found: true, Version: got.Version, ExpiryMs: got.ExpiryMs, Type: kvpb.ValueType(t), Value: bytes.Clone(value)}
 }
 
 // treeNodes holds nodes of the B+tree that stores one collection. It maps a node's number to the round's latest copy

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
@@ -61,29 +60,26 @@ func TestAQueueInANamespaceNeedsOnlyItsCommits(t *testing.T) {
 	})
 }
 
-func TestOnlyATreeThatTheShardHasBuiltTooIsCached(t *testing.T) {
+func TestTheTreeOfALargeMemberOrATrimIsCached(t *testing.T) {
 	const key, n = shop + "z", 6000
 	var members []any
 	for i := range n {
 		members = append(members, i, fmt.Sprint(i))
 	}
-	for _, l := range []level.Level{level.Large - 1, level.Large, level.Pruning} {
-		for from, change := range map[level.Level]*kvpb.Request{
-			level.Large: opOn(key, collection.ZAdd, 0, strings.Repeat("m", 5000)), level.Pruning: opOn(key, collection.ZRemRangeByRank, 0, n/2),
-		} {
-			waittest.InVirtualTime(t, func(t *testing.T) {
-				c := newCluster(t)
-				c.data = fsmtest.NewStore(fsmtest.Options{Level: l})
-				c.data.Do(opOn(key, collection.ZAdd, members...))
-				c.must(sends(change))
-				if cached := c.cache.Speculate(readahead.Reader{}, []byte(key), 0).GetFound(); cached != (l >= from) {
-					t.Errorf("at level %d, the set is cached: %v", l, cached)
-				}
-				if got := c.replyInJob(opOn(key, collection.ZCard), opOn(key, collection.ZRem, "4000", "5000")).Int; got != 2 {
-					t.Errorf("at level %d, the next job removes %d members", l, got)
-				}
-			})
-		}
+	for name, change := range map[string]*kvpb.Request{
+		"a large member": opOn(key, collection.ZAdd, 0, strings.Repeat("m", 5000)), "a trim": opOn(key, collection.ZRemRangeByRank, 0, n/2),
+	} {
+		waittest.InVirtualTime(t, func(t *testing.T) {
+			c := newCluster(t)
+			c.data.Do(opOn(key, collection.ZAdd, members...))
+			c.must(sends(change))
+			if !c.cache.Speculate(readahead.Reader{}, []byte(key), 0).GetFound() {
+				t.Errorf("after %s, the set is not cached", name)
+			}
+			if got := c.replyInJob(opOn(key, collection.ZCard), opOn(key, collection.ZRem, "4000", "5000")).Int; got != 2 {
+				t.Errorf("after %s, the next job removes %d members", name, got)
+			}
+		})
 	}
 }
 

@@ -150,11 +150,8 @@ func (*records) Version() uint64 { return 0 }
 
 func (s *records) Now() uint64 { return s.tx.clock.nowMs(s.hash) }
 
-// Level returns the feature level at which the router executes a job's commands. It is always the newest level. That
-// is safe even if the shard's level is lower:
-//   - Puts, deletes and expiry changes behave the same at every level.
-//   - If the commit has an op that is too new for the shard, the shard refuses it.
-//   - If the shard builds another tree for an op, fillCache discards the router's.
+// Level returns the feature level at which the router executes a job's commands. Ops give the same results at
+// all levels from level.Oldest on. A shard refuses a commit with an op that is too new for it.
 func (*records) Level() level.Level { return level.Newest }
 
 func (s *records) Savepoint() { s.tx.openSavepoint() }

@@ -95,10 +95,6 @@ func (r *round) commit() (err error) {
 		if !ok {
 			return err
 		}
-		if c.confine {
-			tx.restart(c)
-			continue
-		}
 		conflicts++
 		r.runner.Conflicts.Add(1)
 		freezesMore := r.planFreeze(tx, conflicts)
@@ -150,9 +146,6 @@ func (r *round) attempt(tx *Tx) error {
 	}
 	began, waited := time.Now(), time.Duration(0)
 	defer func() { r.attemptTime = max(r.attemptTime, time.Since(began)-waited) }()
-	if tx.confined {
-		r.postponeOtherHashes()
-	}
 	tx.setDeadline(r.jobs)
 	tx.prefetch(r.jobs)
 	if err := r.runJobs(tx); err != nil {
@@ -286,7 +279,7 @@ func (r *round) runJobs(tx *Tx) error {
 			began = began.Add(time.Since(predictionBegan))
 		}
 		waits, last = tx.waits, nil
-		tx.limit = tx.limitAfter(len(r.jobs))
+		tx.limit = limitAfter(len(r.jobs))
 		err := tx.run(j)
 		j.alone = j.alone || tx.commitCost.costly() || tx.Extended()
 		if err == nil && j.alone && len(r.jobs) > 0 {

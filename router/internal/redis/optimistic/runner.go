@@ -12,7 +12,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
@@ -28,8 +27,6 @@ type Config struct {
 	StartTxn func(r *kvpb.Request, o transact.Options, respond func(transact.Result))
 	// ShardOf returns the shard that currently holds a key.
 	ShardOf func(key []byte) ident.ShardID
-	// ShardsHave reports whether all shards are known to have a feature level. The default knows of none.
-	ShardsHave func(level.Level) bool
 	// Shards returns the number of shards in the cluster. The default counts one.
 	Shards func() int
 	// Claims are the claims that this router has heard of. The default is an empty set.
@@ -87,12 +84,6 @@ type Runner struct {
 	// idle is the channel on which idle goroutines wait for a new queue to serve.
 	idle chan queueID
 
-	// confinedUntil, if not nil, is the time until which each round may use only one partition hash. It is set when a
-	// shard's feature level turns out to be too low for cross-shard transactions (fallback.go).
-	confinedUntil atomic.Pointer[time.Time]
-	// noRenamesUntil is set when a shard refuses to rename a collection because it lacks that feature. Until this
-	// time, jobs copy a collection's elements to the new key instead (fallback.go).
-	noRenamesUntil atomic.Pointer[time.Time]
 	// clockCheck says whether jobs may use the router's clock.
 	clockCheck clockCheck
 	// readingAhead counts the rounds that divide sharedWindow among them.

@@ -68,11 +68,8 @@ type limit struct {
 
 // limitAfter returns the size up to which the next job may grow the commit. The argument is the number of jobs that
 // the commit already includes.
-func (tx *Tx) limitAfter(jobs int) limit {
-	switch {
-	case tx.confined:
-		return smallTx
-	case jobs > 0:
+func limitAfter(jobs int) limit {
+	if jobs > 0 {
 		return sharedTx
 	}
 	return largeTx
@@ -87,7 +84,7 @@ func (tx *Tx) check(keys int, s size) error {
 	writes := s.writes + s.acceptedKeys
 	switch maxBytes := min(MaxCommitBytes, command.MaxBatchBytes-(keys+writes)*framingBytes); {
 	case keys > tx.limit.keys, 2*keys+s.acceptedKeys > tx.limit.ops:
-		return tx.cannotBeWide()
+		return tx.TooManyKeys(tx.limit.keys)
 	case 2*keys+writes > command.MaxTxnOps:
 		return tooLarge{tx.exceeds(redislimit.Commit, "changes collections more than %d times; nothing was written: split it", command.MaxTxnOps-2*keys)}
 	case s.commitBytes > maxBytes:
@@ -101,25 +98,8 @@ func (tx *Tx) TooManyKeys(limit int) error {
 	return tooLarge{tx.exceeds(redislimit.Commit, "uses more than %d keys; nothing was written: use fewer at once", limit)}
 }
 
-const raiseLevel = "raise the cluster's feature level (miructl cluster level raise)"
-
-// cannotBeWide returns the error for a job that has reached tx.limit.keys, or has left the one hash of a wide job.
-func (tx *Tx) cannotBeWide() error {
-	if tx.limit != largeTx || tx.hasWideParts() {
-		return tx.TooManyKeys(tx.limit.keys)
-	}
-	return tooLarge{tx.exceeds(redislimit.Level, "uses more than %d keys; nothing was written: use fewer at once, or "+raiseLevel, MaxKeys)}
-}
-
 func (tx *Tx) tooManyBytes(limit int) error {
-	kind, remedy := redislimit.Commit, "give all keys one {tag}"
-	switch {
-	case tx.large.unsupported() || tx.confined:
-		kind, remedy = redislimit.Level, raiseLevel
-	case !tx.hasWideParts():
-		remedy += ", or " + raiseLevel
-	}
-	return tooLarge{tx.exceeds(kind, "writes more than %d bytes; nothing was written: write less at once, or "+remedy, limit)}
+	return tooLarge{tx.exceeds(redislimit.Commit, "writes more than %d bytes; nothing was written: write less at once, or give all keys one {tag}", limit)}
 }
 
 func (tx *Tx) tooManyOps() error {

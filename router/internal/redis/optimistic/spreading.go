@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write/layout"
 )
 
-// ExcessIfSpread returns a limit that the current job would exceed after a spreading at the newest feature level, or
-// nil (X54). Call it at the end of the run. It is free for a job of ordinary size that renames no collection.
+// ExcessIfSpread returns a limit that the current job would exceed after a spreading, or nil (X54).
+// Call it at the end of the run. It is free for a job of ordinary size that renames no collection.
 func (tx *Tx) ExcessIfSpread() *layout.Excess {
 	for _, r := range tx.renames {
 		if excess := tx.excessOfRename(r); excess != nil {

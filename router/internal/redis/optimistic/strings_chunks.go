@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
@@ -56,7 +55,7 @@ func (s *records) storeEdited(e entry, c *effect.Change) (err error) {
 			return err
 		}
 	}
-	if data+count*patchOverhead+minSavedBytes > length || !s.tx.mayPatch() {
+	if data+count*patchOverhead+minSavedBytes > length {
 		return s.tx.store(s.changed(e, c))
 	}
 	op := e.addPatches(patches)
@@ -65,12 +64,6 @@ func (s *records) storeEdited(e entry, c *effect.Change) (err error) {
 	op.work = length
 	e.exists, e.typ, e.value, e.ownsValue = true, collection.String, c.Record.Value, true
 	return s.tx.store(e)
-}
-
-// mayPatch reports whether the feature level allows patches of any string. A new key has no read that would tell.
-func (tx *Tx) mayPatch() bool {
-	has := tx.runner.config.ShardsHave
-	return !tx.confined && has != nil && has(level.Large)
 }
 
 // hasUnsentValue reports whether the job has a string that the commit would put whole.

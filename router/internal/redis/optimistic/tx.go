@@ -34,8 +34,6 @@ type Tx struct {
 	// runner is the Runner that runs the round. It is nil during the trial run of a job without declared keys. That
 	// run only finds a key by which to choose the job's queue (Runner.locate).
 	runner *Runner
-	// confined is true if a low feature level restricts each job to keys with one partition hash (fallback.go).
-	confined bool
 	// unconfirmed is true if leaders answer this attempt's reads without confirming their leadership. The reads may
 	// then already be stale when they arrive (X23).
 	unconfirmed bool
@@ -93,10 +91,7 @@ type Tx struct {
 	job *Job
 	// limit is the number of keys and operations up to which the current job may grow the commit.
 	limit limit
-	// first is the job's first key. It has two uses:
-	//   - For a job without declared keys, it selects the queue.
-	//   - If the cluster has no cross-shard transactions (tx.confined), all keys of the job must share its partition
-	//     hash.
+	// first is the key at which Runner.locate has stopped a job without declared keys. It selects the job's queue.
 	first []byte
 	// rerun is true if the job's previous run was aborted to wait for a slow read, and the job is running again.
 	rerun bool
@@ -214,7 +209,7 @@ type entry struct {
 }
 
 func newTx(r *Runner) *Tx {
-	return &Tx{runner: r, confined: r.Confined(), clock: newClock(), tables: spareTables.Get().(*tables)}
+	return &Tx{runner: r, clock: newClock(), tables: spareTables.Get().(*tables)}
 }
 
 // close releases the memory of a Tx, which must not be used afterwards.
@@ -269,16 +264,11 @@ func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	if tx.dry.on {
 		return e, used, tx.dry.access(tx, key)
 	}
-	if tx.confined {
-		return e, used, tx.checkConfined(key, e.hash)
-	}
 	if tx.large.inPieces && e.hash != tx.large.hash {
 		return e, used, tx.tooManyBytes(MaxCommitBytes)
 	}
 	if !used {
-		if err := tx.widen(&e); err != nil {
-			return e, used, err
-		}
+		tx.widen(&e)
 	}
 	return e, used, tx.job.enter(key, e.hash)
 }
@@ -332,7 +322,7 @@ func (tx *Tx) store(e entry) error {
 	}
 	tx.grown = tx.grown || keys > maxReusedKeys
 	if !tx.dry.on {
-		if err := tx.checkOrUsePieces(e.key, keys, grown); err != nil {
+		if err := tx.checkOrUsePieces(keys, grown); err != nil {
 			return err
 		}
 	}

@@ -11,11 +11,8 @@ import (
 
 // begin prepares the Tx for a run of the job.
 func (tx *Tx) begin(j *Job) {
-	tx.job, tx.first = j, nil
+	tx.job = j
 	tx.namespace = j.Namespace
-	if j.oneHash {
-		tx.first = j.Keys[0]
-	}
 	tx.wrote = false
 	tx.commitCost = commitCost{}
 	tx.large = large{}
@@ -59,7 +56,6 @@ func (tx *Tx) rollBack() {
 func (tx *Tx) restart(c *conflict) {
 	tx.reset()
 	tx.clock = newClock()
-	tx.confined = tx.confined || c.confine
 	tx.unconfirmed = tx.unconfirmed && len(c.reused) > 0
 	tx.restarted = true
 	tx.newlyClaimed = false

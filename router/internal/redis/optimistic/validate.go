@@ -21,9 +21,6 @@ import (
 type conflict struct {
 	// hash is the partition hash of the key that has changed or was locked.
 	hash partition.Hash
-	// confine is true if the attempt failed because of a low feature level, and not because a key changed. The next
-	// attempt may use only one partition hash.
-	confine bool
 	// "reads" lists the gets that the shard ran after the commit's version check had failed. Their results give the
 	// next attempt fresh records.
 	reads []*kvpb.TxnOp

@@ -1,7 +1,6 @@
 package optimistic
 
 import (
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
@@ -9,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A job may use more than MaxKeys keys, and is then called wide (X30). Below level.WideParts they must have one hash.
+// A job may use more than MaxKeys keys, and is then called wide (X30).
 //
 //   - The job commits alone.
 //   - It reads by range scans, and its commit checks the scanned ranges for changes. With fewer keys, a commit checks
@@ -18,30 +17,16 @@ import (
 //     if that key is created.
 //   - The job gets more time. Later jobs in its queue wait for it, even beyond their own deadlines.
 
-// widen is called for each new key of the attempt. It makes the job wide at the first key beyond Config.WideAfterKeys,
-// if the feature level allows that.
-func (tx *Tx) widen(e *entry) error {
-	if tx.wide && !tx.hasWideParts() && e.hash != tx.large.hash {
-		return tx.cannotBeWide()
-	}
-	if tx.wide || len(tx.entries) != tx.runner.config.WideAfterKeys || tx.limit != largeTx || tx.confined {
-		return nil
-	}
-	if err := tx.learnLevel(e.key); err != nil {
-		return err
-	}
-	if tx.large.level < level.WideTxns || (!tx.hasWideParts() && !tx.hasOnlyHash(e.hash)) {
-		return nil
+// widen is called for each new key of the attempt. It makes the job wide at the first key beyond Config.WideAfterKeys.
+func (tx *Tx) widen(e *entry) {
+	if tx.wide || len(tx.entries) != tx.runner.config.WideAfterKeys || tx.limit != largeTx {
+		return
 	}
 	tx.extendDeadline()
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	tx.wide, tx.large.hash = true, e.hash
-	return nil
 }
-
-// hasWideParts reports whether the current job is known to have the limits of one hash with any keys (X50).
-func (tx *Tx) hasWideParts() bool { return tx.large.level >= level.WideParts }
 
 func (tx *Tx) hasOnlyHash(hash partition.Hash) bool {
 	for _, e := range tx.entries {
@@ -52,24 +37,13 @@ func (tx *Tx) hasOnlyHash(hash partition.Hash) bool {
 	return true
 }
 
-// countedComparisons returns how many comparisons count towards command.MaxWideOps, beside the writes.
-func (tx *Tx) countedComparisons(keys int) int {
-	switch {
-	case tx.hasWideParts(): // command.MaxPartOps has room for them
-		return 0
-	case tx.wide:
-		return len(tx.reads) - tx.pages.reads + tx.pages.loaded.Len()
-	}
-	return keys
-}
-
 // checkWide returns an error if a wide job exceeds a size limit. It ignores the encoding overhead of the commit
 // request. sendWide checks the encoded size later.
 func (tx *Tx) checkWide(keys int, s size) error {
 	switch {
 	case keys > MaxWideKeys:
 		return tx.TooManyKeys(MaxWideKeys)
-	case tx.countedComparisons(keys)+keys+s.writes > command.MaxWideOps:
+	case keys+s.writes > command.MaxWideOps: // command.MaxPartOps has room for the comparisons
 		return tx.tooManyOps()
 	case s.commitBytes-tx.pages.readKeyBytes > MaxCommitBytes:
 		return tx.tooManyBytes(MaxCommitBytes)

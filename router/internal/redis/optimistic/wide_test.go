@@ -11,13 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/fsmtest"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -212,44 +210,21 @@ func TestAWideJobClaimsTheNarrowestScopeOfItsKeys(t *testing.T) {
 	}
 }
 
-func TestAJobThatCannotBeWideIsRefusedAndChangesNothing(t *testing.T) {
-	var deleted int
-	drain := drains(shuffled(MaxKeys/6+1), &deleted)
-	setsMany := func(tx *Tx) (err error) {
-		for n := 0; err == nil; n++ {
-			_, err = tx.Do(writeOn(jobKey(n), write.Write{Op: command.Put}))
-		}
-		return err
-	}
-	then := func(first, second func(*Tx) error) func(*Tx) error {
-		return func(tx *Tx) error {
-			if err := first(tx); err != nil {
-				return err
+func TestAJobWithTooManyKeysIsRefusedAndChangesNothing(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.data.Put(jobKey(0), "data")
+		err := <-c.start(shop+"k", func(tx *Tx) (err error) {
+			for n := 0; err == nil; n++ {
+				_, err = tx.Do(writeOn(jobKey(n), write.Write{Op: command.Put}))
 			}
-			return second(tx)
-		}
-	}
-	for name, scene := range map[string]struct {
-		level level.Level
-		run   func(*Tx) error
-		limit int
-	}{
-		"below the level":    {level.Collections, drain, MaxKeys},
-		"another hash first": {level.WideParts - 1, then(writes(command.Put, "a"), drain), MaxKeys},
-		"another hash last":  {level.WideParts - 1, then(drain, writes(command.Put, "a")), MaxKeys},
-		"too many keys":      {level.WideTxns, setsMany, MaxWideKeys},
-	} {
-		waittest.InVirtualTime(t, func(t *testing.T) {
-			c := newCluster(t)
-			c.data = fsmtest.NewStore(fsmtest.Options{Level: scene.level})
-			c.data.Put(jobKey(0), "data")
-			err := <-c.start(shop+"k", scene.run)
-			want := fmt.Sprintf("uses more than %d keys; nothing was written", scene.limit)
-			if left := c.data.Scan(&kvpb.ScanRequest{}); err == nil || !strings.Contains(err.Error(), want) || len(left) != 1 || string(left[0].Value) != "data" {
-				t.Errorf("%s: %v, and %d keys are left", name, err, len(left))
-			}
+			return err
 		})
-	}
+		want := fmt.Sprintf("uses more than %d keys; nothing was written", MaxWideKeys)
+		if left := c.data.Scan(&kvpb.ScanRequest{}); err == nil || !strings.Contains(err.Error(), want) || len(left) != 1 || string(left[0].Value) != "data" {
+			t.Errorf("%v, and %d keys are left", err, len(left))
+		}
+	})
 }
 
 func TestAFailedPageFailsOnlyAWideJob(t *testing.T) {

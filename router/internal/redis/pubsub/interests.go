@@ -57,9 +57,8 @@ func union(a, b []interest) []interest {
 //
 // Invariant: while a lease lasts, its holder's copy has the interest of every confirmed subscription.
 //
-// No failure needs a further rule. A restarted router has a new ID, so it neither holds nor has granted a lease. A
-// router of an older release never asks for a lease or grants one, and so it sends and gets everything. Routers that
-// do not publish hold no leases, and get no announcements.
+// No failure needs a further rule. A restarted router has a new ID, so it neither holds nor has granted a lease.
+// Routers that do not publish hold no leases, and get no announcements.
 type interests struct {
 	mu      sync.Mutex // taken after Hub.mu, and before peer.mu
 	version uint64

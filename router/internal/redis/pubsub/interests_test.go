@@ -185,7 +185,6 @@ func TestAnIdleRouterSendsFewRequestsHoweverManyPeersItHas(t *testing.T) {
 		for second := range seconds {
 			for _, m := range n.routers {
 				m.ReportUsage(nil)
-				m.Exchange(&relaypb.Op{Verb: relaypb.Verb_VERB_SHARE_EVENT_SETTING, Payload: []byte("same")})
 			}
 			if n.pass(time.Second); second == 2 {
 				n.countRequests()

@@ -112,7 +112,6 @@ func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport)
 	}
 	for _, r := range routers {
 		switch {
-		case r.PeerId == "": // Skip a router without a peer ID. Such a router runs an older release.
 		case r.PeerId == m.id:
 			m.joining.Do(func() { m.goroutines.Go(m.join) })
 		case m.peers[r.PeerId] != nil:
@@ -274,29 +273,6 @@ func (m *Mesh) Notify(op *relaypb.Op, chosen func(id string) bool) {
 			p.enqueue(op)
 		}
 	}
-}
-
-// Exchange is like Do for an operation whose results do not change while its payload stays the same. It omits the
-// routers that have answered this payload in the previous Exchange. All calls must have the same verb.
-func (m *Mesh) Exchange(op *relaypb.Op) *relaypb.Result {
-	m.AwaitJoined()
-	payload := string(op.Payload)
-	c := m.startOnPeers(op, func(p *peer) (part, bool) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.exchanged == payload {
-			return part{}, false
-		}
-		return p.enqueueLocked(op)
-	})
-	for _, p := range c.parts {
-		if p.wait(c.deadline) != nil {
-			p.peer.mu.Lock()
-			p.peer.exchanged = payload
-			p.peer.mu.Unlock()
-		}
-	}
-	return c.Wait()
 }
 
 func (m *Mesh) run(op *relaypb.Op) *relaypb.Result {

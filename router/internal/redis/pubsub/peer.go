@@ -40,8 +40,7 @@ type peer struct {
 
 	lease       lease
 	gap         gap
-	usesNoQuota bool   // the peer's last response has said so, and no report of usage has contradicted it
-	exchanged   string // the payload of the last Mesh.Exchange that the peer has answered
+	usesNoQuota bool // the peer's last response has said so, and no report of usage has contradicted it
 
 	receiving  sync.Mutex
 	received   uint64 // the sequence number of the last request from the peer

@@ -78,9 +78,6 @@ func (s *Server) appendFsync() string {
 }
 
 func runConfigGet(c *conn, w *wire.Writer, args [][]byte) {
-	if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return glob.Pattern(wire.Lower(pattern)).Matches([]byte(eventsSetting)) }) {
-		c.server.syncEventsOf(c.namespace.Name)
-	}
 	var found [][2]string
 	for _, row := range c.server.settings(c.namespace.Namespace) {
 		for _, pattern := range args[2:] {
@@ -144,27 +141,14 @@ func errConfigSet(name []byte, why string) string {
 // gets OK if all the requested event classes are already enabled. The setting then stays unchanged.
 func (c *conn) setEvents(classes eventClasses) (*guard.Effect, error) {
 	s := c.server
-	s.syncEventsOf(c.namespace.Name)
 	if classes != 0 && classes&^s.eventClassesOf(c.namespace.Name) == 0 && !c.caller.NarrowsKeyspaceEvents() {
 		return nil, nil
 	}
 	if d := c.caller.AuthorizeKeyspaceEvents("config|set"); d != nil {
 		return nil, commands.Denial(d)
 	}
-	if s.config.Guard.StoresKeyspaceEvents() {
-		effect, errText := s.eventStore.set(c, classes)
-		return effect, commands.Plain(errText)
-	}
-	if classes.enabled() {
-		feed := s.follower.acquire(c.namespace.Namespace.Namespace)
-		defer s.follower.release(feed)
-		if unsupported(s.follower.await(c.clientCtx, feed)) {
-			return nil, errNeedsWatchLevel(eventsSetting)
-		}
-	}
-	s.events.set(classes)
-	s.syncEvents()
-	return effectOfSetting(classes, nil), nil
+	effect, errText := s.eventStore.set(c, classes)
+	return effect, commands.Plain(errText)
 }
 
 func effectOfSetting(classes eventClasses, err error) *guard.Effect {

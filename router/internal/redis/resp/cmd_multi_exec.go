@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
@@ -21,7 +20,7 @@ import (
 // after conflicts. In two cases they run as a job instead:
 //   - A command, such as a script, cannot be part of a Txn.
 //   - A command is known to risk a limit, such as the maximum value size. If it meets one, the whole EXEC must write
-//     nothing (X31). A Txn ensures that too, but only from level.LimitStops on.
+//     nothing (X31).
 type execution struct {
 	eval.Transaction
 	database *commands.Database // the database in which the next queued command is planned
@@ -154,17 +153,6 @@ func (in invocation) run(c *conn, w *wire.Writer) {
 	}
 }
 
-// errCrossSlot returns the error reply for a transaction over several hashes, in a cluster whose feature level is
-// below level.Transactions.
-func errCrossSlot(keys [][]byte, maySplit bool) error {
-	other := slices.IndexFunc(keys, func(key []byte) bool { return partition.Of(key) != partition.Of(keys[0]) })
-	text := fmt.Sprintf("CROSSSLOT the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}", keys[0], keys[other])
-	if maySplit {
-		text += ", use a pipeline without MULTI, or start the router with --redis-split-multi"
-	}
-	return redislimit.Level.Errorf("%s; a higher feature level of the cluster allows any keys", text)
-}
-
 // asTxns converts the EXEC into Txn requests. If anyKeys is true, a single Txn holds all keys. Otherwise each
 // partition hash gets its own Txn, and there can be several only if Config.SplitMulti is set.
 func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
@@ -209,10 +197,6 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 	}
 	r := func(w *wire.Writer, results []*kvpb.Response) {
 		d := commands.Failure(results)
-		if reason := d.GetReason(); anyKeys && (reason == kvpb.Reason_REASON_CROSS_SHARD || (reason == kvpb.Reason_REASON_UNIMPLEMENTED && !txns[0].Ops)) {
-			w.Refuse(errCrossSlot(x.Keys, len(x.Watched) == 0))
-			return
-		}
 		if len(results) == 0 || slices.ContainsFunc(results, mayHaveRun) {
 			for _, s := range x.Monitored {
 				c.feedMonitors(s.Database, c.server.table.invocationOf(s.Invocation))

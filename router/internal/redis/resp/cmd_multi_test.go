@@ -39,18 +39,9 @@ func TestNoCommandRunsBeforeExec(t *testing.T) {
 	}
 }
 
-func TestBelowItsLevelATransactionOverSeveralTagsHasNoEffect(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		m := resptest.NewStore()
-		m.Old.Store(true)
-		c := resptest.Dial(t, m, nil)
-		resptest.Exchange(t, c, "rename a b; copy none b; eval return(redis.call('exists','a','b')) 0", "-CROSSSLOT -CROSSSLOT -CROSSSLOT")
-		resptest.Exchange(t, c, "eval return(redis.call('get',KEYS[2])) 2 a b", "$-1")
-		resptest.Exchange(t, c, "multi; set a 1; set b 1; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
-		resptest.Exchange(t, c, "watch b; multi; set a 1; exec", "+OK +OK +QUEUED -CROSSSLOT")
-		resptest.Exchange(t, c, "multi; set a 1; eval "+resptest.Increment+" 1 b; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
-		resptest.Exchange(t, c, "multi; set a 1; client reply on; exec; dbsize", "+OK +QUEUED -ERR -EXECABORT :0")
-	})
+func TestACommandThatCannotBeQueuedDiscardsTheTransaction(t *testing.T) {
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "multi; set a 1; client reply on; exec; dbsize", "+OK +QUEUED -ERR -EXECABORT :0")
 }
 
 func TestSplitMultiRunsOneTransactionForEachTag(t *testing.T) {

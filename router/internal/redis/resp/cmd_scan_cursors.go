@@ -46,7 +46,7 @@ const cursorTagBits, cursorRandomBits = 12, 40
 
 var (
 	errCursorEvicted = errors.New("it was evicted, or this namespace never had it")
-	errCursorRouter  = errors.New("the router that gave it out has stopped, does not answer or runs an older release")
+	errCursorRouter  = errors.New("the router that gave it out has stopped or does not answer")
 )
 
 func newCursors(mesh *pubsub.Mesh, most, maxBytes int) *cursors {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -20,10 +19,6 @@ var (
 	errTooManyPrefixes = redislimit.Other.Errorf("ERR a connection can track at most %d prefixes: use shorter ones", maxPrefixes)
 	errPrefixTooLong   = redislimit.Key.Errorf("ERR the prefix has more than %d bytes, the maximum of a key", commands.MaxKeyBytes)
 )
-
-func errNeedsWatchLevel(what string) error {
-	return redislimit.Level.Errorf("ERR %s needs feature level %d: %s", what, level.Watch, level.Remedy)
-}
 
 func trackingCommands() []command {
 	rows := []command{
@@ -125,9 +120,7 @@ func (c *conn) enableTracking(mode trackingMode, prefixes []string) error {
 	}
 	isNew := c.tracker == nil
 	if isNew {
-		if err := c.beginTracking(mode.broadcast); err != nil {
-			return err
-		}
+		c.beginTracking(mode.broadcast)
 	}
 	if mode.broadcast && len(prefixes) == 0 {
 		prefixes = []string{""}

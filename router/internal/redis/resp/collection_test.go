@@ -18,7 +18,9 @@ import (
 // The fake store checks no rights. A form that is not legal gets another error, and has no effect either.
 func TestEveryCommandNeedsTheRightsForItsKeys(t *testing.T) {
 	m := resptest.NewStore()
-	c := resptest.Dial(t, m, func(c *resp.Config) { c.Guard = resptest.GuardWith(&pdpb.Grant{Prefix: []byte("public"), Read: true}) })
+	g := resptest.GuardWith(&pdpb.Grant{Prefix: []byte("public"), Read: true})
+	g.SetBlockingKey([]byte("__db:")) // MOVE then fails with ERR, and does not wait for the check of the prefixes
+	c := resptest.Dial(t, m, func(c *resp.Config) { c.Guard = g })
 	refused, rows := 0, resp.RowsWithKeys()
 	for _, row := range rows {
 		for _, key := range []string{"secret", "public"} {

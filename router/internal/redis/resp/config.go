@@ -31,7 +31,7 @@ type Config struct {
 	TLS *tls.Config
 	// Guard identifies clients and checks their rights. If it is nil, there are no users.
 	Guard *guard.Guard
-	// EditAccess changes the access policy on behalf of a user. It is required if the field Guard is set.
+	// EditAccess changes the access policy on behalf of a user. ACL and CONFIG SET need it.
 	EditAccess func(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error
 	// Mesh carries published messages and scripts to other routers. It must be created with a pubsub.Hub from this
 	// package's NewHub. If Mesh is nil, messages and scripts stay on this server.

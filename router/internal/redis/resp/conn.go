@@ -158,7 +158,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordTime)
 	c.ticket.of = s.tickets
 	c.batch.meter, c.batch.ticket = &c.meter, &c.ticket
-	c.batch.order = totalOrder{shardOf: s.config.ShardOf, confined: s.runner.Confined, ignoresOwnWrites: c.ignoresOwnWrites}
+	c.batch.order = totalOrder{shardOf: s.config.ShardOf, ignoresOwnWrites: c.ignoresOwnWrites}
 	c.enter(guard.Namespace{})
 	c.queued.Store(-1)
 	load.AttachSession(nc.LocalAddr(), c)

@@ -187,10 +187,6 @@ func (b *batch) canShare(s *slot, req *batchRequest) bool {
 		// Do not merge a request of an atomic command, such as MSET, with another command's request. The other
 		// command would then fail whenever the atomic one fails, and might not learn the key's version.
 		return false
-	case s.Level != req.Level && !b.executor.HasCollections():
-		// Do not merge writes that need different feature levels. A shard that supports only one of the writes would
-		// refuse both.
-		return false
 	case s.Write && req.Write && req.ShowsPrevious && s.HasPrevious:
 		// Do not merge two writes that both return the key's previous value. Two large values would not fit into one
 		// response.

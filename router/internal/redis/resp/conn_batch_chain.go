@@ -57,7 +57,7 @@ func (ch *chain) follows(p *commandPlan) bool {
 // TRACKING needs them.
 func (ch *chain) begin() {
 	c := ch.conn
-	ch.collecting = c.tracker == nil && !c.batch.order.inDoubt && !c.server.runner.Confined()
+	ch.collecting = c.tracker == nil && !c.batch.order.inDoubt
 	ch.user = c.caller.Name()
 }
 

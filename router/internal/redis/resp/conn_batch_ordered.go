@@ -41,9 +41,8 @@ const (
 // A write with an unknown outcome may still take effect at any time, so a later command could overtake it. After such
 // a write the connection therefore runs no further command, and closes.
 type totalOrder struct {
-	on       bool
-	shardOf  func(key []byte) ident.ShardID
-	confined func() bool // reports whether the cluster's feature level limits a Txn to one partition hash
+	on      bool
+	shardOf func(key []byte) ident.ShardID
 	// ignoresOwnWrites reports whether CLIENT TRACKING has NOLOOP, which needs the version of each write.
 	ignoresOwnWrites func() bool
 	inDoubt          bool // a write has had an unknown outcome
@@ -119,10 +118,6 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	}
 	for i := range p.requests {
 		req := p.request(i)
-		if shares && b.repeatsLastRead(&req) {
-			b.refs = append(b.refs, ref{slot: b.slots[b.used-1]})
-			continue
-		}
 		if p.job != nil {
 			b.tags.add(&req)
 		}
@@ -130,16 +125,6 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	}
 	b.calls = append(b.calls, c)
 	return true
-}
-
-// repeatsLastRead reports whether a request can reuse the response to the batch's last request. That is possible if
-// both read a part of the same string, as GETBIT does, because the store returns the whole string anyway.
-func (b *batch) repeatsLastRead(req *batchRequest) bool {
-	if req.Extract == nil || req.Known != nil || b.used == 0 {
-		return false
-	}
-	last := b.slots[b.used-1]
-	return last.Extract != nil && b.canShare(last, req)
 }
 
 // withoutRunning changes a command so that it gets the given refusal without running.
@@ -205,7 +190,7 @@ func (o *totalOrder) extend(p *commandPlan) (r run, ok bool) {
 		}
 	}
 	needsVersions := r.writes && o.ignoresOwnWrites()
-	return r, !r.manyHashes || (!needsVersions && !o.confined())
+	return r, !r.manyHashes || !needsVersions
 }
 
 // addTxn tries to add an EXEC to r, a series of pipelined commands that will share one Txn request. It returns false

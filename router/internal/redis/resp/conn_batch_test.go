@@ -257,25 +257,3 @@ func TestAPipelineIsSentBeforeItsAnswersAreRead(t *testing.T) {
 		})
 	}
 }
-
-// A shard at level 1 refuses a batch with a SETBIT as a whole.
-func TestWritesOfDifferentLevelsAreNotMerged(t *testing.T) {
-	m := resptest.NewStore()
-	m.Hold = func(r *kvpb.Request, _ func()) bool {
-		writes := r.GetBatchWrite().GetWrites()
-		for _, w := range writes {
-			if write.Of(w).Op.Level() != write.Of(writes[0]).Op.Level() {
-				t.Errorf("merged: %v", r)
-			}
-		}
-		return false
-	}
-	_, addr := resptest.Serve(t, m, nil)
-	c := redistest.Dial(t, addr)
-	c.Send(resptest.Pipeline("set k a", "setbit k 6 1", "setbit k 7 0", "append k c", "get k"))
-	for _, want := range []string{"+OK\r\n", ":0\r\n", ":1\r\n", ":2\r\n", "$2\r\nbc\r\n"} {
-		if got := c.Answer(); got != want {
-			t.Errorf("%q, want %q", got, want)
-		}
-	}
-}

@@ -39,16 +39,6 @@ func TestWritesToTheKeysOfAQueueShareItsCommit(t *testing.T) {
 	})
 }
 
-func TestBelowItsLevelAWriteToTheKeysOfAQueueRunsAsUsual(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		m := resptest.NewStore()
-		m.Old.Store(true)
-		if got, _ := resptest.InOneRound(t, m, "mset {t}a 1 b 1", "msetnx {t}c 1 d 1"); fmt.Sprint(got) != "[-CROSSSLOT :1]" || m.Data.Len() != 2 {
-			t.Errorf("%v, with %d keys", got, m.Data.Len())
-		}
-	})
-}
-
 func TestATransactionThatBecomesAJobReportsTTLsByTheTimeOfTheShard(t *testing.T) {
 	m := resptest.NewStore()
 	m.Skew = time.Hour

@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
@@ -39,7 +38,7 @@ func (b *batch) runLong(refs []ref, responses []*kvpb.Response) bool {
 			met = append(met, i)
 		}
 	}
-	if met == nil || !b.client.Caller.ShardsHave(level.LongStrings) {
+	if met == nil {
 		return false
 	}
 	b.flush()

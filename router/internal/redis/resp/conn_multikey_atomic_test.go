@@ -41,14 +41,6 @@ func TestACommandWithSeveralKeysIsOneRequestUnlessItRunsPerKey(t *testing.T) {
 	}
 }
 
-func TestWithoutTransactionsOverShardsACommandNeedsOneTag(t *testing.T) {
-	m := resptest.NewStore()
-	m.Old.Store(true)
-	c := resptest.Dial(t, m, nil)
-	resptest.Exchange(t, c, "mset a 1 b 2; mget a b; dbsize", "-CROSSSLOT -CROSSSLOT :0")
-	resptest.Exchange(t, c, "mset a 1 {a}b 2; mget a {a}b; del a {a}b", "+OK *2 1 2 :2")
-}
-
 func TestACommandWithOneKeyNeedsNoTransaction(t *testing.T) {
 	c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 		if resptest.TxnOf(r) != nil {
@@ -114,8 +106,7 @@ func TestAFailedCommandReportsOneOutcomeForAllItsKeys(t *testing.T) {
 	}
 }
 
-// The first transaction takes effect, and its outcome is lost. The cluster then seems to be too old
-// for another, so a router that tried again would find a way that succeeds.
+// The first transaction takes effect, and its outcome is lost. A second one would succeed.
 func TestNothingRunsAgainWhileACommitIsInDoubt(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, command := range []string{
@@ -130,7 +121,6 @@ func TestNothingRunsAgainWhileACommitIsInDoubt(t *testing.T) {
 					return nil
 				}
 				m.Do(r)
-				m.Old.Store(true)
 				return resptest.Refuse(kvpb.Reason_REASON_SESSION_EXPIRED, "")
 			}), nil)
 			c.Send(resptest.Commands(command))

@@ -193,12 +193,13 @@ func TestNoCommandOnKeysChangesLibraries(t *testing.T) {
 
 func TestUntilThePrefixesAreReservedDatabase0HasEveryKey(t *testing.T) {
 	g := guard.Open()
-	g.Enforce(&pdpb.AccessPolicy{})
+	g.Enforce(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING})
+	g.SetBlockingKey([]byte("__db:1__:a"))
 	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
 	resptest.Exchange(t, c, "set __db:1__:a old; keys *; select 1; move a 1; copy a b db 1; select 0", "+OK *1 __db:1__:a -ERR -ERR -ERR +OK")
 
 	// A SELECT that cannot be judged yet must not leave its client in database 0.
-	g.Enforce(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING})
+	g.SetBlockingKey(nil)
 	resptest.Exchange(t, c, "select 2; set a 1", "+OK -LOADING")
 	g.Enforce(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
 	resptest.Exchange(t, c, "set a 1; select 0; keys *", "+OK +OK *0")

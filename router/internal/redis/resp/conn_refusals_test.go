@@ -67,7 +67,11 @@ func TestARefusalAtEachLimitIsCountedOnce(t *testing.T) {
 		{"eval: script", "eval MOST 0", nil},
 		{"eval: script", "eval local~function~f()f()end~f() 0", nil},
 		{"client|tracking: key", "client tracking on bcast prefix LONG", nil},
-		{"client|tracking: level", "client tracking on", nil},
+		{"set: level", "set k v", func(c *resp.Config) {
+			c.Store = resptest.Intercept(resptest.NewStore(), func(*kvpb.Request) *kvpb.Response {
+				return kvpb.ErrorResponse(redislimit.Level.Detail("the request needs a higher feature level"))
+			})
+		}},
 		{"publish: member", "publish MOST m", nil},
 		{"blmove: key", "rpush l 1; blmove l LONG left left 1", nil},
 		{"command|info in a script: other", "eval local~n={}for~i=1,300~do~n[i]='get'end~redis.call('command','info',unpack(n)) 0", nil},
@@ -103,11 +107,10 @@ func TestRefusalsInScriptsAndTransactionsAreCountedInTheirNamespace(t *testing.T
 	}
 }
 
-// L15: the words of a store's refusal decide only if it names no limit, as in an older release.
+// L15: the words of a store's refusal do not decide.
 func TestARefusalOfAStoreIsCountedAtTheLimitThatItNames(t *testing.T) {
-	older := kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the request needs feature level 12, and shard 1 is at level 10")
 	for limit, d := range map[string]*kvpb.ErrorDetail{
-		"level": older, "memory": redislimit.Memory.Detail("the value has 1 bytes"), "other": redislimit.Limit("later").Detail("new words"),
+		"memory": redislimit.Memory.Detail("the value has 1 bytes"), "other": redislimit.Limit("later").Detail("new words"),
 	} {
 		store := resptest.Intercept(resptest.NewStore(), func(*kvpb.Request) *kvpb.Response { return kvpb.ErrorResponse(d) })
 		s, addr := resptest.Serve(t, store, nil)

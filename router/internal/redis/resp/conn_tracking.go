@@ -38,16 +38,12 @@ type tracker struct {
 // beginTracking turns CLIENT TRACKING on. It succeeds even while a shard is unavailable, because client libraries
 // treat an error as a failure to connect. During such an outage the router could miss changes, so it invalidates each
 // key as soon as the client has read it.
-func (c *conn) beginTracking(broadcast bool) error {
+func (c *conn) beginTracking(broadcast bool) {
 	f := &c.server.follower
 	feed := f.acquire(c.namespace.Namespace.Namespace)
-	if unsupported(f.await(c.clientCtx, feed)) {
-		f.release(feed)
-		return errNeedsWatchLevel("CLIENT TRACKING")
-	}
+	f.await(c.clientCtx, feed)
 	c.tracker = &tracker{Client: c.server.tracking.NewClient(&feed.tracked, c.caller.Owner(), broadcast), feed: feed}
 	c.tracker.policy, c.tracker.readable = c.readableKeys()
-	return nil
 }
 
 func (c *conn) endTracking() (mayCache bool) {

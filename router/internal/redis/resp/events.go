@@ -175,7 +175,6 @@ func (c *conn) beginListening() error {
 	if c.subscriber.listening != nil {
 		return nil
 	}
-	c.server.syncEventsOf(c.namespace.Name)
 	feed, err := c.server.follower.addListener(c)
 	if err != nil {
 		return commands.ReplyError(err)

@@ -1,13 +1,9 @@
 package resp
 
 import (
-	"encoding/binary"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/security/access"
-	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
 // eventClasses is a value of notify-keyspace-events. Each bit stands for a letter of classLetters.
@@ -66,86 +62,4 @@ func (c eventClasses) String() string {
 func (c eventClasses) enabled() bool {
 	const sent = classGeneric | classString | classList | classSet | classHash | classSortedSet | classExpired | classEvicted | classStream
 	return c&(classKeyspace|classKeyevent) != 0 && c&sent != 0
-}
-
-// eventSetting is this router's default value of notify-keyspace-events. It starts as the value of
-// --redis-notify-keyspace-events. A namespace can override it with a value in the access policy (events_stored.go).
-//
-// Such an override needs a feature level of at least level.Settings. In a cluster below that level, CONFIG SET
-// changes the default instead. A client may send CONFIG SET to one router and subscribe on another. So routers
-// exchange their defaults, and the newest wins.
-type eventSetting struct {
-	mu    sync.Mutex
-	value eventClasses
-	// stamp is the time of the CONFIG SET that set the value. Routers compare it to find the newest value. It is zero
-	// while the value comes from the command-line flag.
-	stamp uint64
-}
-
-func (s *eventSetting) classes() eventClasses {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.value
-}
-
-// set stores a new value of notify-keyspace-events. Routers exchange their values, and the highest timestamp wins.
-// The new value must win even if this router's clock is behind. So set chooses a timestamp above any that this router
-// has seen.
-func (s *eventSetting) set(value eventClasses) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.value = value
-	s.stamp = max(s.stamp+1, uint64(time.Now().UnixNano()))
-}
-
-const (
-	encodedSettingBytes = 8 + 2
-)
-
-func (s *eventSetting) encode() []byte {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, s.stamp), uint16(s.value))
-}
-
-// adopt compares another router's value of notify-keyspace-events with the local value, and keeps the newer one. It
-// returns true if local subscribers may have missed events. This is the case if the adopted value enables further
-// events, and its timestamp is more than maxSettingDelay from this router's clock.
-func (s *eventSetting) adopt(encoded []byte) (missed bool) {
-	if len(encoded) < encodedSettingBytes {
-		return false
-	}
-	stamp, value := binary.BigEndian.Uint64(encoded), eventClasses(binary.BigEndian.Uint16(encoded[8:]))
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if stamp == 0 || stamp < s.stamp || (stamp == s.stamp && value <= s.value) {
-		return false
-	}
-	missed = value&^s.value != 0 && time.Since(time.Unix(0, int64(stamp))).Abs() > maxSettingDelay
-	s.stamp, s.value = stamp, value
-	return missed
-}
-
-// syncEvents exchanges the value of notify-keyspace-events with all routers that answer in time.
-func (s *Server) syncEvents() {
-	op := &relaypb.Op{Verb: relaypb.Verb_VERB_SHARE_EVENT_SETTING, Payload: s.events.encode()}
-	var result *relaypb.Result
-	if s.config.Guard.StoresKeyspaceEvents() {
-		// CONFIG SET no longer changes any router's default, so one answer from each router is enough.
-		result = s.config.Mesh.Exchange(op)
-	} else {
-		result = s.config.Mesh.Start(op).Wait()
-	}
-	for _, encoded := range result.Names {
-		s.adoptEvents(encoded)
-	}
-}
-
-func (s *Server) adoptEvents(encoded []byte) {
-	if s.events.adopt(encoded) {
-		s.follower.reportGap(func(namespace string) bool {
-			_, stored := s.config.Guard.Policy().KeyspaceEvents(namespace)
-			return !stored
-		})
-	}
 }

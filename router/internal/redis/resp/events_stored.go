@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc/status"
@@ -18,7 +17,7 @@ import (
 
 // This file stores a value of notify-keyspace-events for each namespace, including the root. The values are kept in
 // the access policy, beside the users and their rights. So they reach all routers, survive restarts, and are included
-// in backups. The cluster's feature level must be at least level.Settings.
+// in backups.
 
 // eventClassesOf returns a namespace's value of notify-keyspace-events. The empty name means the root namespace.
 func (s *Server) eventClassesOf(namespace string) eventClasses {
@@ -28,23 +27,10 @@ func (s *Server) eventClassesOf(namespace string) eventClasses {
 func (s *Server) eventClassesUnder(p *access.Policy, namespace string) eventClasses {
 	text, stored := p.KeyspaceEvents(namespace)
 	if !stored {
-		return s.events.classes()
+		return s.defaultEvents
 	}
 	classes, _ := parseEventClasses(text) // the placement driver has validated the stored text
 	return classes
-}
-
-// syncEventsOf exchanges the default value of notify-keyspace-events with the other routers, so that all have the
-// newest. It does nothing if each given namespace overrides the default in the access policy.
-func (s *Server) syncEventsOf(namespaces ...string) {
-	p := s.config.Guard.Policy()
-	lacksValue := func(namespace string) bool {
-		_, stored := p.KeyspaceEvents(namespace)
-		return !stored
-	}
-	if slices.ContainsFunc(namespaces, lacksValue) {
-		s.syncEvents()
-	}
 }
 
 // NoticePolicy must be called after the access policy has changed. "old" is the previous policy, and "silence" is how

@@ -92,28 +92,6 @@ func TestWithoutEventsAGapEndsNoConnection(t *testing.T) {
 	})
 }
 
-func TestTheSettingReachesEveryRouter(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		f, peers := newFakeFeed(), resptest.NewMesh(t, 3)
-		start := func(i int) string {
-			_, addr := f.serve(t, func(c *resp.Config) { c.Mesh = peers[i].Mesh })
-			return addr
-		}
-		first, second := redistest.Dial(t, start(0)), start(1)
-		early := resptest.SubscribeTo(t, second, setChannel)
-		resptest.Exchange(t, first, "config set notify-keyspace-events E$", "+OK")
-		late := resptest.SubscribeTo(t, start(2), setChannel) // this router has missed the command
-		f.put("a")
-		expectMessages(t, early, setChannel, "a")
-		expectMessages(t, late, setChannel, "a")
-
-		resptest.Exchange(t, redistest.Dial(t, second), "config set notify-keyspace-events Ex", "+OK")
-		resptest.Exchange(t, first, "config get notify*", "*2 notify-keyspace-events xE")
-		f.put("a")
-		resptest.ExpectNoPush(t, late)
-	})
-}
-
 func TestOnlyAnAdministratorChangesTheSetting(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		g, _ := guardWithReadable("")
@@ -128,7 +106,6 @@ func TestOnlyAnAdministratorChangesTheSetting(t *testing.T) {
 func serveStoredEvents(t *testing.T, enabled bool) (s *tenants, driverDown *atomic.Bool) {
 	s, driverDown = &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}, &atomic.Bool{}
 	policy := resptest.NamespacePolicy(enabled)
-	policy.StoresKeyspaceEvents = true
 	s.guard.Enforce(policy)
 	s.server, s.addr = s.serve(t, func(c *resp.Config) {
 		c.Guard, c.KeyspaceEvents = s.guard, "Eg"
@@ -167,8 +144,6 @@ func TestEachNamespaceHasItsOwnEvents(t *testing.T) {
 
 func TestWhoMayStoreTheEventsOfANamespace(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		resptest.Exchange(t, serveTenants(t, true).dial("shop"), setEvents+"m", "-NOPERM") // below the level all share one value
-
 		s, driverDown := serveStoredEvents(t, true)
 		c := s.dial("shop")
 		resptest.Exchange(t, c, setEvents+"E; "+getEvents, "+OK *2 notify-keyspace-events gE") // it does not narrow the flag

@@ -12,7 +12,7 @@ import (
 )
 
 // Feed streams the changes of one namespace's keys, without their values, to the callback. It returns when ctx ends, or
-// when it may have missed a change. An error with REASON_UNIMPLEMENTED means that the feature level is too low.
+// when it may have missed a change.
 //
 // All calls of the callback come from one goroutine. The first call, which may be empty, marks the start of the
 // stream: every change that commits after it is delivered.
@@ -157,15 +157,10 @@ func (f *follower) setState(r *feedRun, err error) (first bool) {
 }
 
 func (f *follower) warn(r *feedRun, err error) {
-	unneeded := unsupported(err) && !f.server.events.classes().enabled()
-	if !unneeded && kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
+	if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
 		f.server.config.Log.Warn("cannot follow the changes of keys; Redis clients cache nothing and get no keyspace events for now",
 			"namespace", r.namespace.Name, "cause", err)
 	}
-}
-
-func unsupported(err error) bool {
-	return kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_UNIMPLEMENTED
 }
 
 // disconnectListeners closes the connections that subscribe to a namespace's keyspace events. The protocol has no other
@@ -182,17 +177,16 @@ func (f *follower) disconnectListeners(r *feedRun) {
 func (f *follower) tick(ctx context.Context) {
 	for wait(ctx, feedTick); ctx.Err() == nil; wait(ctx, feedTick) {
 		f.server.tracking.RepeatFlush()
-		f.server.syncEventsOf(f.listeningNamespaces()...)
 	}
 }
 
 var errFeedLate = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "not every shard has answered yet: try again")
 
-// await waits for the first attempt to start an acquired stream, and returns the reason if it is not running.
-func (f *follower) await(ctx context.Context, r *feedRun) error {
+// await waits for the first attempt to start an acquired stream.
+func (f *follower) await(ctx context.Context, r *feedRun) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.awaitLocked(ctx, r, false)
+	_ = f.awaitLocked(ctx, r, false) // the follower logs a failure, and tries again
 }
 
 // awaitLocked waits until the stream is running, or returns the reason why it is not. If "needed" is false, it waits
@@ -206,7 +200,7 @@ func (f *follower) awaitLocked(ctx context.Context, r *feedRun, needed bool) err
 	defer cancel()
 	for !r.following {
 		switch {
-		case r.err != nil && (!needed || unsupported(r.err) || ctx.Err() != nil):
+		case r.err != nil && (!needed || ctx.Err() != nil):
 			return r.err
 		case ctx.Err() != nil:
 			return errFeedLate
@@ -225,14 +219,13 @@ func (f *follower) awaitLocked(ctx context.Context, r *feedRun, needed bool) err
 // addListener registers a connection for keyspace events. From then on, the connection is closed if it may have
 // missed an event.
 //
-// If events are enabled but the stream does not start, addListener fails. The exception is a cluster whose feature
-// level is too low for events. SUBSCRIBE must still work in such a cluster.
+// If events are enabled but the stream does not start, addListener fails.
 func (f *follower) addListener(c *conn) (*feedRun, error) {
 	r := f.acquire(c.namespace.Namespace.Namespace)
 	needed := f.server.eventClassesOf(c.namespace.Name).enabled()
 	f.mu.Lock()
 	err := f.awaitLocked(c.clientCtx, r, needed)
-	if !needed || unsupported(err) {
+	if !needed {
 		err = nil
 	}
 	if err == nil {
@@ -257,18 +250,6 @@ func (f *follower) hasListeners(r *feedRun) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(r.listeners) > 0
-}
-
-// listeningNamespaces returns the names of the namespaces that have subscribers of keyspace events.
-func (f *follower) listeningNamespaces() (names []string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for n, r := range f.runs {
-		if len(r.listeners) > 0 {
-			names = append(names, n.Name)
-		}
-	}
-	return names
 }
 
 // reportGap disconnects the subscribers of keyspace events in the affected namespaces, so that they learn that events

@@ -139,10 +139,7 @@ func (f *fakeFeed) put(keys ...string) {
 	f.deliver(changes...)
 }
 
-var (
-	errShardDown = kvpb.Errorf(kvpb.Reason_REASON_NO_QUORUM, "shard 1 has no quorum")
-	errOldLevel  = kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "shard 1 is at level 3")
-)
+var errShardDown = kvpb.Errorf(kvpb.Reason_REASON_NO_QUORUM, "shard 1 has no quorum")
 
 func expectClosed(t *testing.T, c *redistest.Conn) {
 	t.Helper()
@@ -197,24 +194,6 @@ func TestTheFeedRunsOnlyWhileAConnectionNeedsIt(t *testing.T) {
 		expectFollowers(0)
 		if got := s.Tracked(); got.Clients+got.Prefixes+got.Keys+got.Bytes != 0 {
 			t.Errorf("the table keeps %+v", got)
-		}
-	})
-}
-
-func TestBelowTheLevelOnlyWhatWasRefusedBeforeIsRefused(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		f := newFakeFeed()
-		f.refuse(errOldLevel)
-		for _, classes := range []string{"", "KEA"} {
-			_, addr := f.serve(t, withEvents(classes))
-			subscriber, c := resptest.SubscribeTo(t, addr, "__keyevent@0__:expired"), redistest.Dial(t, addr)
-			for _, command := range []string{"client tracking on", "config set notify-keyspace-events Ex"} {
-				if got := c.Do(strings.Fields(command)...); !strings.Contains(got, "needs feature level 5") {
-					t.Errorf("%s: %q", command, got)
-				}
-			}
-			resptest.Exchange(t, c, "publish __keyevent@0__:expired a", ":1")
-			expectMessages(t, subscriber, "__keyevent@0__:expired", "a")
 		}
 	})
 }

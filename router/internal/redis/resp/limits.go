@@ -139,14 +139,9 @@ const (
 	// maxFeedPause.
 	minFeedPause = 50 * time.Millisecond
 	maxFeedPause = 2 * time.Second
-	// feedTick is the interval at which a router repeats two tasks:
-	//   - If its stream of key changes is down, it tells clients with CLIENT TRACKING to flush their caches.
-	//   - It compares its value of notify-keyspace-events with those of the other routers.
+	// feedTick is how often a router whose stream of key changes is down tells clients with CLIENT TRACKING to flush
+	// their caches.
 	feedTick = 5 * time.Second
-	// maxSettingDelay is how long a new value of notify-keyspace-events may take to reach another router. A router
-	// that gets the value later assumes that its subscribers have missed events. The limit equals the default time
-	// for which CONFIG SET waits for the other routers.
-	maxSettingDelay = time.Second
 	// maxPolicySilence is the longest normal gap between two messages from the placement driver. It is three times
 	// the usual interval. After a longer gap, a new access policy may have arrived late. If this policy enables
 	// keyspace events, the router assumes that its subscribers have missed some.

@@ -47,11 +47,12 @@ type Server struct {
 	runner     *optimistic.Runner
 	evaluator  *eval.Evaluator
 	tracking   *tracking.Table
-	events     eventSetting
-	eventStore eventStore
-	follower   follower
-	waits      waitQueues
-	started    time.Time
+	// defaultEvents is --redis-notify-keyspace-events. A namespace can override it in the access policy.
+	defaultEvents eventClasses
+	eventStore    eventStore
+	follower      follower
+	waits         waitQueues
+	started       time.Time
 	// masters knows which router Sentinel announces as each namespace's master. It is nil unless FollowMasters was
 	// called.
 	masters    Masters
@@ -104,7 +105,7 @@ func New(c Config) (*Server, error) {
 	s.runID = newRunID()
 	s.refusals = newRefusals(c.Log)
 	s.runner = optimistic.New(optimistic.Config{
-		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf, ShardsHave: c.Guard.ShardsHave,
+		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
 		Announce: func(claim optimistic.Claim) { eval.AnnounceClaim(c.Mesh, claim) },
 		Budget:   &s.budget, CacheBytes: caches.Records, RetryTime: c.RetryTime,
 		WideAfterKeys: c.WideAfterKeys, Account: c.Memory.Jobs, Claims: c.Claims,
@@ -120,20 +121,17 @@ func New(c Config) (*Server, error) {
 		CacheBytes: caches.Scripts, Account: c.Memory.Scripts, Log: c.Log,
 	})
 	s.tracking = tracking.NewTable(caches.Tracking)
-	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // Config.validate has checked the value
+	s.defaultEvents, _ = parseEventClasses(c.KeyspaceEvents) // Config.validate has checked the value
 	s.eventStore = eventStore{lock: make(chan struct{}, 1), fullAt: map[uint64]time.Time{}}
 	s.follower = follower{server: s}
 	c.Mesh.Handle(s.runRelayedOp)
 	return s, nil
 }
 
-// runRelayedOp handles a router-to-router request about notify-keyspace-events, SCAN cursors or scripts. Requests
-// about subscriptions do not come here.
+// runRelayedOp handles a router-to-router request about SCAN cursors or scripts. Requests about subscriptions do not
+// come here.
 func (s *Server) runRelayedOp(op *relaypb.Op) *relaypb.Result {
 	switch op.Verb {
-	case relaypb.Verb_VERB_SHARE_EVENT_SETTING:
-		s.adoptEvents(op.Payload)
-		return &relaypb.Result{Names: [][]byte{s.events.encode()}}
 	case relaypb.Verb_VERB_GET_CURSOR, relaypb.Verb_VERB_RETIRE_CURSOR:
 		return s.cursors.serve(op)
 	default:

@@ -71,15 +71,10 @@ func TestAnAtomicBatchOverShardsIsAppliedWholeOrNotAtAll(t *testing.T) {
 	})
 }
 
-func TestBelowLevel6AnAtomicBatchNeedsOneShard(t *testing.T) {
+func TestAnAtomicBatchWithOneTagAppliesAllOrNothing(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := open(t, 4)
-		h.WithoutTransactions()
 		ctx := within(t, 10*time.Second)
-		apart := &kvpb.BatchWriteRequest{Atomic: true, Writes: []*kvpb.Write{putOf("a", "1"), putOf("b", "1"), putOf("c", "1"), putOf("d", "1"), putOf("e", "1")}}
-		if _, err := h.kv.BatchWrite(ctx, apart); reasonOf(t, err) != kvpb.Reason_REASON_CROSS_SHARD || h.Applied("a")+h.Applied("b") != 0 {
-			t.Fatal(err)
-		}
 		absent := &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}
 		for i, want := range []bool{true, false} {
 			together := &kvpb.BatchWriteRequest{Atomic: true, Writes: []*kvpb.Write{putOf("{t}a", "1"), putOf("{t}b", "1")}}

@@ -43,7 +43,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}),
 		multiHashBatches: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "miruvor_router_multi_hash_atomic_batches_total",
-			Help: "Atomic batches and MSETNX whose keys have several hashes. Below feature level 6 they fail once a split separates the keys.",
+			Help: "Atomic batches and MSETNX whose keys have several hashes.",
 		}),
 		readOnlyTxns: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "miruvor_router_read_only_txns_total", Help: "Successful requests of the call txn that have no writes.",

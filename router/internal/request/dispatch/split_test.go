@@ -2,7 +2,6 @@ package dispatch_test
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -59,32 +58,25 @@ func TestAnAtomicBatchAcrossASplit(t *testing.T) {
 	for _, c := range []struct {
 		name, keys string
 		lost       bool
-		want       kvpb.Reason
-		applied    int
 	}{
-		{"one tag", "{t}%d", false, 0, 1},
-		{"one tag, in doubt", "{t}%d", true, 0, 1},
-		{"separated", "k%d", false, 0, 1},
-		{"separated, in doubt", "k%d", true, 0, 1},
-		{"separated, below level 6", "k%d", false, kvpb.Reason_REASON_CROSS_SHARD, 0},
-		{"separated, in doubt, below level 6", "k%d", true, kvpb.Reason_REASON_LEADERSHIP_LOST, 1},
+		{"one tag", "{t}%d", false},
+		{"one tag, in doubt", "{t}%d", true},
+		{"separated", "k%d", false},
+		{"separated, in doubt", "k%d", true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			waittest.InVirtualTime(t, func(t *testing.T) {
 				h := open(t, 1)
-				if c.want != 0 {
-					h.WithoutTransactions()
-				}
 				if c.lost {
 					h.loseFirstResponse(func() { h.split(1) })
 				} else {
 					h.split(1)
 				}
 				got, err := h.kv.BatchWrite(within(t, 10*time.Second), manyPuts(c.keys, true))
-				if kvpb.DetailOf(err).GetReason() != c.want || got.GetApplied() != (err == nil) || (err != nil && !strings.Contains(err.Error(), "{tag}")) {
+				if err != nil || !got.Applied {
 					t.Errorf("%v, %v", got, err)
 				}
-				if n := h.Applied(fmt.Sprintf(c.keys, 3)); n != c.applied {
+				if n := h.Applied(fmt.Sprintf(c.keys, 3)); n != 1 {
 					t.Errorf("it was applied %d times", n)
 				}
 			})

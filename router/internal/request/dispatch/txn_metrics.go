@@ -56,7 +56,7 @@ func newTxnMetrics(r prometheus.Registerer) *txnMetrics {
 }
 
 func (m *txnMetrics) record(result *transact.Result, writes bool) {
-	if result.Shards < 2 || result.Unavailable {
+	if result.Shards < 2 {
 		return
 	}
 	m.attempts.Add(float64(result.Attempts))

@@ -50,10 +50,9 @@ func TestRivalsTakeOneSeatInAnEmptyPrefix(t *testing.T) {
 	})
 }
 
-func TestASmallQuietTransactionSaysWhyBelowTheLevelOfLargeOnes(t *testing.T) {
+func TestASmallQuietTransactionSaysWhyItWasRolledBack(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := open(t, 4)
-		h.WithoutTransactions()
 		h.put(t, "k", "text")
 		r := ifEmpty("", "k")
 		r.GetTxn().Compare = nil

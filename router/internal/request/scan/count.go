@@ -81,28 +81,15 @@ func completeSizes(ctx context.Context, records []*kvpb.Record, measure func(con
 	return group.Wait()
 }
 
-// measure asks a store for the size of one string or collection. It is needed if a scan did not report that size, for
-// example because the store is of an older release. For a collection, such a store can give only an estimate.
+// measure asks a store for the size of a collection. A scan does not report that size if the collection has nodes.
 func (s *Scanner) measure(ctx context.Context, of *kvpb.Record) (bytes uint64, err error) {
-	if of.Type == kvpb.ValueType_VALUE_TYPE_STRING {
-		response := s.readForCount(ctx, &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: of.Key, OmitValue: true}}})
-		if d := response.GetError(); d != nil {
-			return 0, kvpb.Error(d)
-		}
-		return response.GetGet().GetLength(), nil
-	}
 	for rank := int64(0); ; {
 		v, d := s.runForCount(ctx, of.Key, collection.Op{Code: collection.Size, Ints: []int64{rank}})
-		if d.GetReason() == kvpb.Reason_REASON_INVALID_ARGUMENT {
-			v, d = s.runForCount(ctx, of.Key, collection.Op{Code: collection.Usage})
-			bytes = uint64(v.Int)
-		}
 		if d != nil {
 			return 0, kvpb.Error(d)
 		}
 		// collection.Size replies with two items: the size of one piece of the collection, and the position of the
-		// next piece. Stop at any other reply. Either the fallback collection.Usage has estimated the whole size, or
-		// the key has become a string.
+		// next piece. Any other reply means that the key has become a string.
 		if len(v.Items) != 2 {
 			return bytes, nil
 		}

@@ -33,7 +33,7 @@ func (s *Scanner) GatherCounters(ctx context.Context, namespaces ...keyspace.Nam
 }
 
 // CountCache gathers the size of a cache, and makes the stores go on recording the use of its keys. It returns false
-// if that has failed anywhere, as at a store of an older release.
+// if that has failed anywhere.
 func (s *Scanner) CountCache(ctx context.Context, n keyspace.Namespace) (size keys.Amount, ok bool) {
 	c := newCount(n)
 	c.isCache = true

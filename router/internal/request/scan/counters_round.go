@@ -173,7 +173,7 @@ func (r *counterRead) covers(i int) bool {
 		return true
 	case got == nil:
 		return false
-	case !got.Merged: // an older store
+	case !got.Merged: // these are the counters of the target alone
 		return i == 0
 	default:
 		return !slices.Contains(got.LeftOut, uint64(r.shards[i].Pin.Shard))
@@ -183,7 +183,7 @@ func (r *counterRead) covers(i int) bool {
 func (r *counterRead) countersAt(i int) (keys.Counters, error) {
 	d, got := r.response.GetError(), r.response.GetCounters()
 	switch {
-	case d != nil && d.Reason != kvpb.Reason_REASON_UNIMPLEMENTED:
+	case d != nil:
 		return keys.Counters{}, kvpb.Error(d)
 	case !got.GetComplete():
 		return keys.Counters{}, guard.ErrNoCounters

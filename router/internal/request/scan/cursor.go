@@ -181,9 +181,6 @@ func (c *cursor) keepOwnRecords() {
 // verify checks what the merge relies on. A page must be sorted and within the requested range. If more records
 // follow, the page must name the key at which it ends.
 func (c *cursor) verify(page *kvpb.ScanPageResponse) error {
-	if n := len(page.Records); page.More && len(page.Last) == 0 && n > 0 {
-		page.Last = page.Records[n-1].Key // stores of earlier releases do not set Last
-	}
 	if page.More && !c.remaining.holds(page.Last) {
 		return fault(c.target.Pin.Shard, "a page that continues outside the requested range")
 	}

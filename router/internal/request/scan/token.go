@@ -106,9 +106,6 @@ func damagedToken() *kvpb.ErrorDetail {
 // A token says that all shards with lower hashes are done. If another cluster accepted the token, the deletion would
 // skip keys there. So the cluster ID determines which hash of the shard's range is used. A range has at least 2^20
 // hashes, so two clusters almost never use the same one.
-//
-// Routers of older releases do not check the cluster. They accept any hash in the range, and write the range's first
-// hash.
 func resumeHash(cluster ident.ClusterID, shard partition.Range) partition.Hash {
 	return shard.Last - partition.Hash(uint64(cluster)%max(1, uint64(shard.Last-shard.First)))
 }

@@ -19,8 +19,6 @@ import (
 // So format 1 is used only for a cluster's original shards. Shards that result from a split use format 2:
 //
 //	format u8, checksum u32, cluster u64, first and last hash of the shard u32, key
-//
-// Routers that predate splits never see format 2, because no shard splits while such routers may run.
 const (
 	splitTokenFormat = 2
 	splitTokenHead   = tokenHead + 8 + 4 + 4

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-func TestOlderRoutersFindTheShardOfAToken(t *testing.T) {
+func TestTheHashOfATokenLiesInItsShard(t *testing.T) {
 	for _, shard := range []partition.Range{{Last: math.MaxUint32}, {First: 5, Last: 5}, {First: 1 << 20, Last: 2<<20 - 1}} {
 		for _, cluster := range []ident.ClusterID{0, 1, 1 << 20, math.MaxUint64} {
 			if hash := resumeHash(cluster, shard); !shard.Contains(hash) {

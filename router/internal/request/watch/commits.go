@@ -3,8 +3,6 @@ package watch
 import (
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -132,14 +130,9 @@ func (r *commitReader) read(from *page) (whole bool, d *kvpb.ErrorDetail) {
 
 const startOver = "watch again without the token, with the state first"
 
-func belowWholeCommits() error {
-	return kvpb.Error(redislimit.Level.Detail(
-		"whole commits need feature level %d, and a watched shard is below it: %s", level.WholeCommits, level.Remedy))
-}
-
+// unmarkedChange is the error for a change that a shard has recorded before its history had commits.
 func unmarkedChange() *kvpb.ErrorDetail {
-	return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE,
-		"the next change was made below feature level %d, so its commit is not known: once `miructl cluster level raise` has run, %s", level.WholeCommits, startOver)
+	return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the next change was made before an upgrade, so its commit is not known: %s", startOver)
 }
 
 // valueGone ends a watch of whole commits that cannot get the value of an event (F24).

@@ -220,25 +220,19 @@ func TestACursorAsksToKeepValuesOnlyWhileAWatchNeedsThem(t *testing.T) {
 }
 
 // F23.
-func TestWholeCommitsAreRefusedBelowTheirLevel(t *testing.T) {
+func TestWholeCommitsDoNotResumeAtAChangeWithoutItsCommit(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		const remedy = "miructl cluster level raise"
 		h := livetest.Open(t, 1, router.Config{})
-		playStore := func(marksCommits bool) {
-			h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-				response := apply()
-				if page := response.GetFeedPage(); page != nil {
-					page.MarksCommits, page.Changes = marksCommits, withoutMarks(t, page.Changes)
-				}
-				return response, true
-			})
-		}
-		playStore(false)
+		h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+			response := apply()
+			if page := response.GetFeedPage(); page != nil {
+				page.Changes = withoutMarks(t, page.Changes)
+			}
+			return response, true
+		})
 		token := h.Watch(t, &kvpb.WatchRequest{}).Token
-		h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WholeCommits: true}).WantEnd(kvpb.Reason_REASON_UNIMPLEMENTED, remedy)
 		h.Put(t, "k", "v")
-		playStore(true)
-		h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WholeCommits: true, ResumeToken: token}).WantEnd(kvpb.Reason_REASON_HISTORY_GONE, remedy)
+		h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WholeCommits: true, ResumeToken: token}).WantEnd(kvpb.Reason_REASON_HISTORY_GONE, "before an upgrade")
 	})
 }
 

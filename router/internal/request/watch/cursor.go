@@ -118,9 +118,8 @@ func (c *cursor) nextRequest(last *kvpb.FeedPageResponse, wait time.Duration, ab
 	if wait > 0 {
 		r.WaitMs, c.abandon = uint32(wait.Round(time.Millisecond).Milliseconds()), abandon
 	}
-	// A store that cannot filter would keep each abandoned request waiting. Without a filter, none is abandoned.
 	var filter *keys.Filter
-	if last.GetCanFilter() {
+	if last != nil {
 		filter = c.wanted()
 	}
 	if filter != c.filter {
@@ -161,7 +160,7 @@ func (c *cursor) publish(last, got *kvpb.FeedPageResponse) *kvpb.ErrorDetail {
 	}
 	c.ring.live.add(p, share, math.MaxInt)
 	passed := uint64(len(p.changes))
-	if last.CanFilter && got.RecordedBytes > last.RecordedBytes {
+	if got.RecordedBytes > last.RecordedBytes {
 		passed = got.RecordedBytes - last.RecordedBytes
 	}
 	c.countPassed(int64(passed))

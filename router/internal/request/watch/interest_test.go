@@ -75,18 +75,6 @@ func (m *modelWatch) check() {
 
 func comeAndGo(t *testing.T, r *rand.Rand) {
 	h := livetest.Open(t, 2, router.Config{})
-	var oldStores atomic.Bool
-	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-		if r.GetFeedPage() == nil || !oldStores.Load() {
-			return nil, false
-		}
-		r.GetFeedPage().Filter = nil
-		response := apply()
-		if page := response.GetFeedPage(); page != nil {
-			page.CanFilter, page.RecordedBytes = false, 0
-		}
-		return response, true
-	})
 	var watches []*modelWatch
 	for _, prefix := range []string{"a", "a1", "b", "c2", "{t}", "{t}1", "{u}"} {
 		watches = append(watches, &modelWatch{request: &kvpb.WatchRequest{Prefix: []byte(prefix), WholeCommits: r.IntN(3) == 0}})
@@ -96,8 +84,6 @@ func comeAndGo(t *testing.T, r *rand.Rand) {
 		case step == 150:
 			split(h, h.ShardOf("{t}"))
 		case action == 0:
-			oldStores.Store(r.IntN(3) == 0)
-		case action == 1:
 			time.Sleep(time.Duration(r.IntN(7)) * time.Second) // so that filters narrow
 		case action < 8 && m.running == nil:
 			m.running = h.Watch(t, m.request)

@@ -14,8 +14,8 @@ type Origin struct {
 	before []mark
 }
 
-// Prepare makes the shards of the keys that r selects record their changes, with commits and values where their feature
-// level allows. Call it before the snapshot is taken. The keys of r are those of the client.
+// Prepare makes the shards of the keys that r selects record their changes, with commits and values.
+// Call it before the snapshot is taken. The keys of r are those of the client.
 func (h *Hub) Prepare(call calls.Call, r *kvpb.WatchRequest) (*Origin, error) {
 	o := &opening{WatchRequest: r}
 	if d := resolve(call, o); d != nil {
@@ -29,7 +29,7 @@ func (h *Hub) Prepare(call calls.Call, r *kvpb.WatchRequest) (*Origin, error) {
 	if d != nil {
 		return nil, kvpb.Error(d)
 	}
-	before, _, err := h.now(call.Context, o.selected.hashes, true)
+	before, err := h.now(call.Context, o.selected.hashes, true)
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,6 @@ package watch
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -39,20 +38,18 @@ type survey struct {
 	begun   bool
 	callers int
 
-	marks        []mark // shared by all callers, and so immutable
-	marksCommits bool
-	err          error
+	marks []mark // shared by all callers, and so immutable
+	err   error
 }
 
 // The method "now" asks the shards of a range of hashes for the position of their latest change, which makes them
-// record the later ones. It also reports whether all of them mark the commits of those (F23). The range has one hash, or
-// all. The caller must not change the result.
-func (h *Hub) now(ctx context.Context, hashes partition.Range, keepValues bool) (marks []mark, marksCommits bool, err error) {
+// record the later ones. The range has one hash, or all. The caller must not change the result.
+func (h *Hub) now(ctx context.Context, hashes partition.Range, keepValues bool) ([]mark, error) {
 	of := subject{hashes, keepValues}
 	if hashes != partition.Whole {
 		table, d := h.config.Calls.Dispatcher.Routes()
 		if d != nil {
-			return nil, false, kvpb.Error(d)
+			return nil, kvpb.Error(d)
 		}
 		of.hashes = table.FindHash(hashes.First).Range
 	}
@@ -61,12 +58,12 @@ func (h *Hub) now(ctx context.Context, hashes partition.Range, keepValues bool) 
 	select {
 	case <-s.done:
 	case <-ctx.Done():
-		return nil, false, kvpb.Error(canceled())
+		return nil, kvpb.Error(canceled())
 	}
 	if s.err != nil || hashes == partition.Whole {
-		return s.marks, s.marksCommits, s.err
+		return s.marks, s.err
 	}
-	return []mark{{hashes, markOf(s.marks, hashes.First).position}}, s.marksCommits, nil
+	return []mark{{hashes, markOf(s.marks, hashes.First).position}}, nil
 }
 
 func (h *Hub) joinSurvey(of subject) *survey {
@@ -116,20 +113,19 @@ func (h *Hub) runSurvey(ctx context.Context, of subject, s, previous *survey) {
 		close(s.passed)
 	})
 	late := time.AfterFunc(maxSurveyWait, pass)
-	s.marks, s.marksCommits, s.err = h.readPositions(ctx, of)
+	s.marks, s.err = h.readPositions(ctx, of)
 	late.Stop()
 	pass()
 	close(s.done)
 }
 
-func (h *Hub) readPositions(ctx context.Context, of subject) (marks []mark, marksCommits bool, err error) {
+func (h *Hub) readPositions(ctx context.Context, of subject) (marks []mark, err error) {
 	for retries := 0; ; retries++ {
 		shards, d := h.shards(of.hashes)
 		if d != nil {
-			return nil, false, kvpb.Error(d)
+			return nil, kvpb.Error(d)
 		}
 		marks = make([]mark, len(shards))
-		marking := make([]bool, len(shards))
 		reads, ctx := errgroup.WithContext(ctx)
 		reads.SetLimit(maxPositionReads)
 		for i := range marks {
@@ -139,13 +135,13 @@ func (h *Hub) readPositions(ctx context.Context, of subject) (marks []mark, mark
 				if d != nil {
 					return kvpb.Error(d)
 				}
-				marks[i].position, marking[i] = positionOf(got.Reached), got.MarksCommits
+				marks[i].position = positionOf(got.Reached)
 				return nil
 			})
 		}
 		err = reads.Wait()
 		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_EPOCH_STALE || retries == maxSplitRetries {
-			return marks, !slices.Contains(marking, false), err
+			return marks, err
 		}
 	}
 }

@@ -43,11 +43,7 @@ func partsAt(marks []mark, verified bool) []part {
 
 // The method "now" returns the position of the latest change in each of the watch's shards.
 func (w *watch) now(ctx context.Context) ([]mark, error) {
-	marks, marksCommits, err := w.hub.now(ctx, w.selection.hashes, w.needsValues())
-	if err == nil && w.wholeCommits && !marksCommits {
-		return nil, belowWholeCommits()
-	}
-	return marks, err
+	return w.hub.now(ctx, w.selection.hashes, w.needsValues())
 }
 
 // sendState scans the watched keys and sends their current records, called the initial state (F9). "first" holds each

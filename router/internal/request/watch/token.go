@@ -18,7 +18,7 @@ import (
 //	checksum of all preceding bytes u32
 //
 // The token names no shard, store or router. It therefore stays valid when any of those is replaced (F8). It has
-// format 1 if all history IDs are zero, so that every router can resume it below level.Ancestry.
+// format 1 if all history IDs are zero.
 const (
 	tokenFormatWithoutIDs = 1
 	tokenFormat           = 2

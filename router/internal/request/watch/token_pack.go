@@ -20,9 +20,7 @@ import (
 //	for each range, as bits: index of its shape; index of its history ID; version - previous version, zigzag, by writeNumber
 //	checksum of all this u32
 //
-// packedMark stands where an uncompressed token has the cluster's ID. An older router that cannot decompress the
-// token therefore mistakes it for another cluster's, and answers HISTORY_GONE. That is intended: clients recover from
-// this error, but would give up at INVALID_ARGUMENT.
+// packedMark stands where an uncompressed token has the cluster's ID.
 const (
 	packedMark = math.MaxUint64
 	// maxPlainBytes is the size of the largest uncompressed resume token, which takes 7,490 characters in base64. That

@@ -11,9 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// ErrNoCounters says that a shard cannot yet report how many keys and bytes each namespace has. Either the shard's
-// feature level is below level.Counters, or the shard is still counting its existing data. Meanwhile, only a scan can
-// find the size of a namespace.
+// ErrNoCounters says that a shard cannot yet report how many keys and bytes each namespace has. The shard is still
+// counting the data that it had before it kept counters. Meanwhile, only a scan can find the size of a namespace.
 var ErrNoCounters = errors.New("a shard has no counters yet")
 
 // Counters holds a namespace's numbers of keys and bytes, summed over all shards. If they are unknown, the field Err

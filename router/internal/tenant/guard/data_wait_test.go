@@ -128,7 +128,7 @@ func TestAReadOfCountersKeepsTheLengthsOfBitmapsForAWhile(t *testing.T) {
 func TestOnlyAnAdministratorNarrowsEventsThatAreNotStored(t *testing.T) {
 	for stored, want := range map[*string]bool{nil: false, new("KEA"): true} {
 		p := policy("secret", nil)
-		p.Keyspaces, p.StoresKeyspaceEvents = pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, true
+		p.Keyspaces = pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED
 		p.Namespaces = []*pdpb.Namespace{{Name: "shop", Id: 1, KeyspaceEvents: stored}}
 		p.Users[0].Namespace, p.Users[0].Grants = "shop", []*pdpb.Grant{{Write: true}}
 		_, c := enforcing(p)

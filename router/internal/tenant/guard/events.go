@@ -5,13 +5,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// StoresKeyspaceEvents reports whether the cluster's feature level lets each namespace have its own
-// notify-keyspace-events. If not, all namespaces share one value.
-func (g *Guard) StoresKeyspaceEvents() bool {
-	p := g.Policy()
-	return p != nil && p.Record().StoresKeyspaceEvents
-}
-
 // NarrowsKeyspaceEvents reports whether the caller may turn off classes of events in the Redis setting
 // notify-keyspace-events. If the caller's namespace has its own value of the setting, the caller only needs
 // permission to change that value. Otherwise the value comes from the router's configuration, and the caller must be
@@ -25,13 +18,12 @@ func (c *Caller) NarrowsKeyspaceEvents() bool {
 }
 
 // AuthorizeKeyspaceEvents refuses a caller that may not change notify-keyspace-events. In a namespace, a change needs
-// the same permissions as FLUSHALL. Only an administrator may change the root namespace's setting, or a setting that
-// all namespaces share.
+// the same permissions as FLUSHALL. Only an administrator may change the root namespace's setting.
 func (c *Caller) AuthorizeKeyspaceEvents(action string) *kvpb.ErrorDetail {
 	switch k := c.begin(action); {
 	case k.setsEvents():
 		return nil
-	case k.hasOwnEvents():
+	case k.namespace != nil:
 		return k.deny(access.Write, "all keys of namespace "+k.namespace.Name)
 	default:
 		return k.deny(access.Admin, "the cluster")
@@ -40,10 +32,6 @@ func (c *Caller) AuthorizeKeyspaceEvents(action string) *kvpb.ErrorDetail {
 
 func (v *view) setsEvents() bool {
 	return v.allows(func(u *access.User) bool {
-		return u.Administers() || (v.hasOwnEvents() && u.Prefix(access.Write, access.NamespaceOf(v.namespace).Prefix()))
+		return u.Administers() || (v.namespace != nil && u.Prefix(access.Write, access.NamespaceOf(v.namespace).Prefix()))
 	})
-}
-
-func (v *view) hasOwnEvents() bool {
-	return v.namespace != nil && v.state.policy.Record().StoresKeyspaceEvents
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -107,7 +106,7 @@ func New(audit *access.Audit, now func() time.Time) *Guard {
 func Open() *Guard {
 	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler)) // cannot fail, because no file is opened
 	g := New(audit, time.Now)
-	g.Enforce(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, ShardsLevel: uint32(level.Newest)})
+	g.Enforce(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
 	return g
 }
 

@@ -74,8 +74,8 @@ func (k check) libraries(r *kvpb.Request) *kvpb.ErrorDetail {
 	for _, w := range libraryWrites(r) {
 		if !k.caller.restores {
 			target := DescribeLibraries(w.namespace)
-			d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "the key %q holds %s: change them with FUNCTION, or restore them with miructl of release "+
-				"1.0.0-rc.3 or newer; to use a plain key of this name, name the namespace", functionkey.Of(w.namespace), target)
+			d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "the key %q holds %s: change them with FUNCTION, or restore them with miructl; "+
+				"to use a plain key of this name, name the namespace", functionkey.Of(w.namespace), target)
 			return k.caller.refuse(k.view, causeRights, k.action, target, d)
 		}
 		if d := k.span(access.Write, spanOfNamespace(w.namespace)); d != nil {

@@ -5,8 +5,6 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -79,8 +77,6 @@ func (c *Caller) AuthorizeDatabases(action string) *kvpb.ErrorDetail {
 		return c.refuseCaller(v, action, "")
 	case c.guard == nil || v.state.policy.HasKeyspaces():
 		return nil
-	case v.state.policy.Record().Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED:
-		return redislimit.Level.Detail("databases other than 0 need feature level %d: %s", level.Namespaces, level.Remedy)
 	}
 	key := c.guard.blockingKey.Load()
 	if key == nil || *key == nil {

@@ -158,8 +158,8 @@ func TestTheClientsOfANamespaceShareItsQuota(t *testing.T) {
 func TestTheRefusalOfDatabasesNamesOnlyAReadableKey(t *testing.T) {
 	p := withGrants(policy("secret", nil), nil, "__db:a")
 	g, c := enforcing(p)
-	if d := c.AuthorizeDatabases("select"); !strings.Contains(d.GetMessage(), "feature level 8") {
-		t.Errorf("below the level: %v", d)
+	if d := c.AuthorizeDatabases("select"); d.GetReason() != kvpb.Reason_REASON_NOT_READY {
+		t.Errorf("before the check: %v", d)
 	}
 	p = withGrants(policy("secret", nil), nil, "__db:a")
 	p.Keyspaces = pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING

@@ -5,8 +5,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -148,8 +146,7 @@ func (s *selection) find(v *view) (*pdpb.Namespace, error) {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED,
 			"these credentials belong to namespace %s, and cannot use namespace %s", namespace.Name, s.Namespace)
 	case s.Database != 0 && !policy.HasKeyspaces():
-		return nil, kvpb.Error(redislimit.Level.Detail(
-			"this cluster has only database 0: the others need feature level %d, and miructl namespace ls names any further obstacle", level.Namespaces))
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "this cluster has only database 0: miructl namespace ls names the obstacle")
 	}
 	keys := s.keysIn(namespace, policy)
 	// A namespace that was spread has the same data under its new prefix.

@@ -16,8 +16,7 @@ import (
 // its usage to the other routers, and derives its limits from their reports:
 //
 //   - An equal share of each quota is set aside for every router that sends no reports. Such a router may be
-//     unreachable or run an older release, and still uses its share. The reporting routers divide the rest, called
-//     the pool.
+//     unreachable, and still uses its share. The reporting routers divide the rest, called the pool.
 //   - For a rate quota, a router may use whatever the others leave of the pool, but at least an equal share (max-min
 //     fairness). A client that moves to another router thus gets an equal share at once. It gets more as the old
 //     router's average usage falls.

@@ -111,7 +111,6 @@ func addUsage(to, from *loadpb.Usage) {
 	to.Tokens = append(to.Tokens, from.Tokens...)
 	to.Keys = max(to.Keys, from.Keys)
 	to.StorageBytes = max(to.StorageBytes, from.StorageBytes)
-	// Take the maximum, because a router of an older release reports zero for this field.
 	to.QuotaStorageBytes = max(to.QuotaStorageBytes, from.QuotaStorageBytes)
 	to.Throttled = to.Throttled || from.Throttled
 }

@@ -221,8 +221,6 @@ func addToCoverage(all *loadpb.Coverage, addr string, got *loadpb.Coverage, err 
 func explain(err error) string {
 	s := status.Convert(err)
 	switch s.Code() {
-	case codes.Unimplemented:
-		return "its release does not report load or connections: upgrade it"
 	case codes.DeadlineExceeded:
 		return "it did not answer in time: check its load, and that routers reach each other"
 	case codes.Unauthenticated:

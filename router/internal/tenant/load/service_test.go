@@ -30,18 +30,6 @@ import (
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
-// oldRouter serves gRPC without the Load service.
-func oldRouter(t *testing.T) string {
-	l, err := nettest.Listen("127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := grpc.NewServer()
-	go server.Serve(l)
-	t.Cleanup(server.Stop)
-	return l.Addr().String()
-}
-
 // hotKeys lists each key with its users, and r and w if it was read and written.
 func hotKeys(r *loadpb.GetLoadResponse) string {
 	var keys []string
@@ -182,17 +170,15 @@ func TestUsageIsComparedWithQuotas(t *testing.T) {
 func TestRoutersThatDoNotAnswerAreNamed(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		two := livetest.OpenTwo(t, router.Config{})
-		old := oldRouter(t)
-		two.Placement.List(&pdpb.RouterReport{GrpcAddr: old})
 		two.Placement.List(&pdpb.RouterReport{PeerAddr: two.A.Router.Addr()})
-		two.AwaitRouters(4)
+		two.AwaitRouters(3)
 		two.B.Stop()
 
 		r, why := two.Load("admin"), map[string]string{}
 		for _, m := range r.Coverage.Missing {
 			why[m.Addr] = m.Why
 		}
-		for addr, want := range map[string]string{old: "upgrade it", two.A.Router.Addr(): "another router answers", two.B.Router.Addr(): "check that it runs"} {
+		for addr, want := range map[string]string{two.A.Router.Addr(): "another router answers", two.B.Router.Addr(): "check that it runs"} {
 			if !strings.Contains(why[addr], want) {
 				t.Errorf("%s: %q, want %q", addr, why[addr], want)
 			}

@@ -41,7 +41,7 @@ func (b *bank) startRouter(number int) {
 	b.sessions++
 	r := &router{bank: b, number: number, session: session.New(b.sessions), skew: pick(b.World, b.routerSkews...)}
 	r.coordinator = transact.NewCoordinator(transact.Config{
-		Limit: b.limit.duration(), MaxPause: (20 * millisecond).duration(), ResolveAfter: lockWait.duration(), Unavailable: lockWait.duration(),
+		Limit: b.limit.duration(), MaxPause: (20 * millisecond).duration(), ResolveAfter: lockWait.duration(),
 		Random: b.rng.Uint64,
 	})
 	r.retries = retry.Config{

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -31,7 +30,7 @@ func NamespacePolicy(enabled bool) *pdpb.AccessPolicy {
 	}
 	admin, own := []string{access.RoleAdmin}, []byte("own:")
 	return &pdpb.AccessPolicy{
-		Enabled: enabled, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, ShardsLevel: uint32(level.Newest),
+		Enabled: enabled, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
 		Namespaces: []*pdpb.Namespace{{Name: Shop.Name, Id: 1}, {Name: Wiki.Name, Id: 2, Spread: true}},
 		Users: []*pdpb.User{
 			user("root", "", admin), user("shop", Shop.Name, admin), user("wiki", Wiki.Name, admin),

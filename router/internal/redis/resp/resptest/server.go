@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
@@ -21,6 +22,7 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // Serve starts a server for the test and returns its address. Jobs get a minute to run and a minute for their retries,
@@ -34,6 +36,15 @@ func Serve(t testing.TB, store resp.Store, change func(*resp.Config)) (*resp.Ser
 func ServeOver(t testing.TB, store resp.Store, change func(*resp.Config), kind func(net.Listener) net.Listener) (*resp.Server, string) {
 	t.Helper()
 	c := resp.Config{Store: store, AllowFlush: true, Version: "test", RunTime: time.Minute, RetryTime: time.Minute}
+	c.Guard = guard.Open()
+	c.EditAccess = func(_ context.Context, _, _ string, edit func(*pdpb.AccessPolicy) error) error {
+		next := proto.CloneOf(c.Guard.Policy().Record())
+		if err := edit(next); err != nil {
+			return err
+		}
+		c.Guard.Enforce(next)
+		return nil
+	}
 	if change != nil {
 		change(&c)
 	}

@@ -27,8 +27,6 @@ import (
 type Store struct {
 	// Data is the shard. A test may read and write it behind the server's back.
 	Data *fsmtest.Store
-	// Old simulates a cluster whose feature level is below level.Transactions.
-	Old atomic.Bool
 	// Locked simulates a key that another transaction has locked. It affects only transactions that give up at the
 	// first lock (MaxAborts is 1). While Locked is true, these transactions fail with a conflict.
 	Locked atomic.Bool
@@ -44,12 +42,9 @@ type Store struct {
 }
 
 // NewStore returns an empty Store.
-func NewStore() *Store { return NewStoreAt(level.Newest) }
-
-// NewStoreAt returns an empty Store whose shard has the given feature level.
-func NewStoreAt(l level.Level) *Store {
+func NewStore() *Store {
 	s := &Store{}
-	s.Data = fsmtest.NewStore(fsmtest.Options{Now: s.now, Level: l})
+	s.Data = fsmtest.NewStore(fsmtest.Options{Now: s.now, Level: level.Newest})
 	return s
 }
 
@@ -102,10 +97,6 @@ func (s *Store) Coordinate(start StartFunc, r *kvpb.Request, o transact.Options,
 		return
 	}
 	if txn := r.GetTxn(); txn != nil {
-		if s.Old.Load() {
-			respond(transact.Result{Unavailable: true, Response: Refuse(kvpb.Reason_REASON_CROSS_SHARD, "")})
-			return
-		}
 		r = &kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: txn, Quiet: o.Quiet}}}
 	}
 	start(r, o, func(response *kvpb.Response) {
