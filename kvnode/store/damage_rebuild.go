@@ -152,7 +152,7 @@ func (wr *workerRepairs) requestCopy(h *replicaHandle, rotation int) {
 }
 
 // requestCanWait marks a request for a snapshot as not urgent. It is sent in the message's Vote field, which
-// earlier releases ignore.
+// such a request does not use otherwise.
 const requestCanWait = 1
 
 // postpones reports whether this replica should ignore a request for a snapshot for now. The result is true if the

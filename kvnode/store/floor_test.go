@@ -88,8 +88,8 @@ func TestAShardBelowTheFloorServesAndProposesNothing(t *testing.T) {
 	}
 	x.NoteClusterLevel(justBelow)
 	x.pass(10 * time.Second)
-	if entries := x.handle().appliedIndex.Load() - before; entries > 0 {
-		t.Fatalf("the shard has applied %d entries", entries)
+	if entries := x.handle().appliedIndex.Load() - before; entries > 0 || !x.driver.Quiesced(1) {
+		t.Fatalf("the shard has applied %d entries, and is quiesced: %v", entries, x.driver.Quiesced(1))
 	}
 
 	x.rise()

@@ -70,9 +70,10 @@ func TestBoundaryStateIsStoredRegardlessOfBatching(t *testing.T) {
 
 func TestACommandAboveTheShardsLevelIsRefusedWithBothLevels(t *testing.T) {
 	h := &replicaHandle{shard: 7}
-	d := h.checkLevel(raiseCommand())
-	if d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED || !strings.Contains(d.GetMessage(), fmt.Sprintf("level %d, and shard 7 is at level 1", level.Newest)) {
-		t.Errorf("at level 1: %v", d)
+	h.level.raise(level.Newest - 1)
+	d, want := h.checkLevel(raiseCommand()), fmt.Sprintf("level %d, and shard 7 is at level %d: %s", level.Newest, level.Newest-1, level.Remedy)
+	if d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED || !strings.HasSuffix(d.GetMessage(), want) {
+		t.Errorf("below the newest level: %v", d)
 	}
 	h.level.raise(level.Newest)
 	if d := h.checkLevel(raiseCommand()); d != nil {

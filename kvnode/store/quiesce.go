@@ -41,9 +41,7 @@ type peerStore struct {
 	silent int // ticks since its last heartbeat
 	clock  clockSamples
 	disk   peerpb.DiskState // disk is the state of the peer's disk, as reported in the peer's last heartbeat.
-	// checksTerms is set if the peer's release can confirm the Raft terms of many shards at once (scan_terms.go).
-	checksTerms bool
-	room        peerpb.DiskRoom
+	room   peerpb.DiskRoom
 }
 
 // liveness is a worker's view of the other stores and of its awake replicas.
@@ -126,7 +124,7 @@ func (w *worker) wakeIf(reason func(*quiescence) bool) {
 // the leader wakes late too.
 func (w *worker) expiryTick(h *replicaHandle) uint64 {
 	due := h.nextDue.Load()
-	if due == fsm.NoneDue || !h.raft.Leads() {
+	if due == fsm.NoneDue || !h.raft.Leads() || h.belowFloor() {
 		return fsm.NoneDue
 	}
 	now := h.raft.Now()
@@ -278,7 +276,6 @@ func (w *worker) handleHeartbeat(m *transport.Envelope) {
 	n.life = life
 	n.room = m.Room
 	n.silent = 0
-	n.checksTerms = m.ChecksTerms
 	n.disk = m.Disk
 	if m.Clock != 0 {
 		n.clock.note(m, w.store.config.Raft.Elapsed(), w.ticks, w.store.config.MaxClockSkew.Milliseconds())

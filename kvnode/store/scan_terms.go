@@ -109,7 +109,7 @@ func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []t
 	tc.open = append(tc.open, h)
 	for _, voter := range made.Voters {
 		store := ident.PeerID(voter).Store()
-		if store == tc.store.config.Store || !tc.answers(store) {
+		if store == tc.store.config.Store || !tc.worker.isLive(store) {
 			continue
 		}
 		i := slices.IndexFunc(questions, func(q termQuestion) bool { return q.store == store })
@@ -125,12 +125,6 @@ func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []t
 		h.confirmation.awaited = append(h.confirmation.awaited, store)
 	}
 	return questions
-}
-
-// answers returns true if the given store can be asked to confirm Raft terms. The store must be live, and its
-// heartbeats must say that its release supports such requests.
-func (tc *termChecks) answers(store ident.StoreID) bool {
-	return tc.worker.isLive(store) && tc.worker.liveness.of(store).checksTerms
 }
 
 // send queues a message that asks another store to confirm Raft terms, or that answers such a request. For an answer,

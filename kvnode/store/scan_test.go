@@ -9,7 +9,6 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
-	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
@@ -186,36 +185,6 @@ func TestAnIsolatedLeaderLeavesOutAllShards(t *testing.T) {
 		if _, page := c.scanLed(leader); len(page.GetRecords()) > 0 {
 			t.Errorf("got %v", page)
 		}
-	})
-}
-
-// oldPeers makes all stores look like a release without term checks.
-type oldPeers struct {
-	Network
-	t *testing.T
-}
-
-func (n oldPeers) Send(to ident.StoreID, envelopes []transport.Envelope) int {
-	for i := range envelopes {
-		envelopes[i].ChecksTerms = false
-		if envelopes[i].TermCheck != nil {
-			n.t.Error("a term check was sent to an old store")
-		}
-	}
-	return n.Network.Send(to, envelopes)
-}
-
-func TestOldStoresGetNoTermChecks(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		c, _ := withOneLeader(t, func(c *cluster) { c.config = func(config *Config) { config.Network = oldPeers{config.Network, t} } })
-		c.eventually("a store leaves out all its shards", func() bool {
-			for id := range c.stores {
-				if led, page := c.scanLed(id); page.GetMerged() && len(page.LeftOut) == len(led) {
-					return true
-				}
-			}
-			return false
-		})
 	})
 }
 

@@ -153,7 +153,6 @@ func TestAHeldRangeDeletionHoldsOffOnlyItsLockedKey(t *testing.T) {
 	}
 }
 
-// A released router ignores the lock, and retries BUSY if it is a refusal.
 func TestAfterHalfASecondARequestGetsBusyWithTheLock(t *testing.T) {
 	x := newTxnRig(t)
 	a := x.prepare(1, "k")

@@ -37,7 +37,7 @@ type Config struct {
 	Store   ident.StoreID
 	Life    Life
 	Host    Host
-	// Addr is the address that this store advertises.
+	// Addr is the address that this store advertises. A peer that lists the store at another one refuses it (R69).
 	Addr string
 
 	// Known holds the newest known boot of each peer. Host.Remember saved these values during earlier runs of this

@@ -48,7 +48,8 @@ func TestACloneDoesNotDisplaceItsOriginal(t *testing.T) {
 		life := two.welcomed(t, one)
 		clone := hello(1, 2)
 		clone.Boot = uint64(life.Boot) + 1
-		_, err := talk(t, two, clone).Recv() // an older release names no address
+		clone.Addr = one.address
+		_, err := talk(t, two, clone).Recv()
 		wantRefusal(t, err, peerpb.Refusal_REFUSAL_WRONG_STORE)
 
 		one.stop()

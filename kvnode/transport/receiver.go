@@ -147,7 +147,7 @@ func (t *Transport) checkAddress(h *peerpb.Hello) error {
 		// Accept a store with no known address. It is new, and will be in the placement driver's next list of stores.
 		return nil
 	}
-	if h.GetAddr() != "" && h.GetAddr() != s.address {
+	if h.GetAddr() != s.address {
 		return refuse(peerpb.Refusal_REFUSAL_WRONG_STORE,
 			"store %d calls from %.100q, but the placement driver of store %d lists it at %s", from, h.GetAddr(), t.config.Store, s.address)
 	}

@@ -237,7 +237,7 @@ func newNodeAt(t testing.TB, id ident.StoreID, address string, changes ...config
 		metrics: prometheus.NewRegistry(), log: &logBook{},
 	}
 	config := transport.Config{
-		Cluster: cluster, Store: id, Life: transport.Life{Boot: 1, Nonce: uint64(id)}, Host: n.host, Dial: nettest.Dial,
+		Cluster: cluster, Store: id, Life: transport.Life{Boot: 1, Nonce: uint64(id)}, Host: n.host, Addr: n.address, Dial: nettest.Dial,
 		ReconnectMin: time.Millisecond, ReconnectMax: 10 * time.Millisecond,
 		Log: slog.New(slog.NewTextHandler(n.log, nil)), Metrics: n.metrics,
 	}

@@ -46,7 +46,7 @@ type Envelope struct {
 	// and votes carry them, in ms since 1970.
 	Clock, AgreedTime uint64
 	// Stamp and Echo measure the round trip of heartbeats. Stamp is from the sender's monotonic clock. Echo is the last
-	// Stamp from the receiver, plus the ms since it arrived, or zero. An older release sets neither.
+	// Stamp from the receiver, plus the ms since it arrived, or zero.
 	Stamp, Echo uint64
 	// Room is set in a heartbeat. It says whether the sender's data disk is running out of space.
 	Room peerpb.DiskRoom
@@ -56,7 +56,7 @@ type Envelope struct {
 	// Journal marks a request for journal entries, or the answer (R61). A request also has Want set, and asks for the
 	// entries after Message.Index. In an answer, Message holds those entries, and must not change after Send.
 	Journal *peerpb.Journal
-	// ChecksTerms is set in a heartbeat if the sender's release understands TermCheck messages.
+	// ChecksTerms is set in each heartbeat, because a store of 1.0.0-rc.4 sends a TermCheck only to stores that set it.
 	ChecksTerms bool
 	// TermCheck confirms the leaders of many shards at once, before they serve reads. It holds either a request or
 	// the answer. A request lists replicas, and asks whether each is still in a given Raft term. If this field is

@@ -100,9 +100,14 @@ func (r *rig) start(id ident.StoreID) {
 		Owner: segment.Owner{Cluster: testCluster, Store: id, OSBoot: "os"},
 	})
 	r.must(err)
+	if r.places[id] == "" {
+		ports, err := listen.FreePorts(1) // it stays free while the store is away
+		r.must(err)
+		r.places[id] = fmt.Sprintf("127.0.0.1:%d", ports[0])
+	}
 	n.transport, err = transport.New(transport.Config{
 		Cluster: testCluster, Store: id, Life: transport.Life{Boot: boot, Nonce: n.local.Boot.Nonce}, Host: n,
-		ReconnectMax: 50 * time.Millisecond,
+		Addr: r.places[id], ReconnectMax: 50 * time.Millisecond,
 	})
 	r.must(err)
 	log := slog.New(slog.NewTextHandler(r.t.Output(), nil))
@@ -126,11 +131,6 @@ func (r *rig) start(id ident.StoreID) {
 
 // serve lets the node speak, at the address that it had before.
 func (r *rig) serve(n *node) {
-	if r.places[n.id] == "" {
-		ports, err := listen.FreePorts(1) // it stays free while the store is away
-		r.must(err)
-		r.places[n.id] = fmt.Sprintf("127.0.0.1:%d", ports[0])
-	}
 	listener, err := net.Listen("tcp", r.places[n.id])
 	r.must(err)
 	n.hops = hop.NewServer()
