@@ -145,7 +145,7 @@ func TestAParkedPageIsAnsweredBeforeItsPositionIsTrimmed(t *testing.T) {
 func TestThePresentPositionWakesNoGroupAndNeedsAMajority(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.askPage(nil, kvpb.Reason_REASON_HISTORY_GONE)
+		c.askPage(nil)
 		written := c.ask(1, putCall("k", strings.Repeat("v", 10))).GetPut().Version
 		c.eventually("all replicas quiesce", func() bool { return c.quiescedCount() == 3 })
 		leader := c.leaderOf(1)
