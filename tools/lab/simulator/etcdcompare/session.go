@@ -55,6 +55,7 @@ func (s *session) call(r *router, method string, request any, into response) err
 	err := r.conn.Invoke(ctx, "/etcdserverpb."+method, request, into, grpc.MaxCallRecvMsgSize(maxResponseBytes))
 	s.revision = max(s.revision, into.GetHeader().GetRevision())
 	normalize(into)
+	dropLeases(request, into)
 	return err
 }
 
@@ -68,6 +69,28 @@ func normalize(r response) {
 		}
 	case *pb.LeaseLeasesResponse:
 		slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
+	}
+}
+
+// dropLeases removes the leases from the results of ranges without values. etcd answers those from its index, which
+// lacks them, unless it must sort by value. Miruvor returns them, as etcd 3.6 does.
+func dropLeases(request, answer any) {
+	switch r := request.(type) {
+	case *pb.RangeRequest:
+		if r.GetKeysOnly() && r.SortTarget != pb.RangeRequest_VALUE {
+			for _, kv := range answer.(*pb.RangeResponse).GetKvs() {
+				kv.Lease = 0
+			}
+		}
+	case *pb.TxnRequest:
+		txn, ops := answer.(*pb.TxnResponse), r.GetFailure()
+		if txn.GetSucceeded() {
+			ops = r.GetSuccess()
+		}
+		for i := range min(len(ops), len(txn.GetResponses())) {
+			dropLeases(ops[i].GetRequestRange(), txn.Responses[i].GetResponseRange())
+			dropLeases(ops[i].GetRequestTxn(), txn.Responses[i].GetResponseTxn())
+		}
 	}
 }
 
@@ -90,6 +113,7 @@ func (s *session) rangeStream(r *router, request *pb.RangeRequest) (*pb.RangeRes
 		merged.Kvs = kvs
 	}
 	if errors.Is(err, io.EOF) {
+		dropLeases(request, merged)
 		return merged, nil
 	}
 	return nil, err
