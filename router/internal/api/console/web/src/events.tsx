@@ -16,7 +16,6 @@ export function EventsPage() {
   return (
     <>
       {error && <Notice tone="warn" text={error.message} />}
-      {data?.caveat && <Notice tone="info" text={data.caveat} />}
       <Card
         title="Events"
         aside={<Choice<Filter> label="Type" options={filters} value={filter} onChange={setFilter} />}

@@ -97,7 +97,7 @@ export interface Store extends Rates {
   available_bytes: number;
   log_bytes: number;
   log_limit_bytes: number;
-  /** As of the last report. An older store does not send it. */
+  /** As of the last report. */
   process?: { version: string; uptime_ms: number; cpu_cores: number; resident_bytes: number; memory_bytes: number };
 }
 
@@ -154,7 +154,6 @@ export interface Operation {
 
 export interface Events {
   events: ClusterEvent[];
-  caveat?: string;
 }
 
 export interface ClusterEvent {
