@@ -16,6 +16,7 @@ func (a *admin) ListEvents(context.Context, *pdpb.ListEventsRequest) (*pdpb.List
 	if err != nil {
 		return nil, err
 	}
+	// Without Persistent, the tools of 1.0.0-rc.4 warn that the list is incomplete.
 	return &pdpb.ListEventsResponse{Events: t.events.List(time.Now()), Persistent: true}, nil
 }
 

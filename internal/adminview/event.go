@@ -9,8 +9,6 @@ import (
 // Events is the cluster's recent past.
 type Events struct {
 	Events []Event `json:"events"`
-	// Caveat says why the list may lack events. It is usually empty.
-	Caveat string `json:"caveat,omitempty"`
 }
 
 // Event is a health entry, a series of operations or an election. pdpb.Event explains the fields.
@@ -35,9 +33,6 @@ type Event struct {
 // EventsOf converts the placement driver's list of events to the form that is displayed.
 func EventsOf(a *pdpb.ListEventsResponse) Events {
 	v := Events{Events: []Event{}}
-	if !a.Persistent {
-		v.Caveat = "until the cluster's feature level is raised, this list begins anew with each leader of the placement drivers"
-	}
 	for _, e := range a.Events {
 		v.Events = append(v.Events, Event{
 			ID: e.Id, Type: e.Type, Kind: e.Kind, What: e.What, Remark: remarkOn(e),

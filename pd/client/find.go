@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -161,9 +160,6 @@ func explore(ctx context.Context, endpoints []string, o Options, accept func(con
 func (c *Client) checkDeclined(addr string, err error) error {
 	if addr != c.router || status.Code(err) != codes.Unimplemented {
 		return err
-	}
-	if strings.HasPrefix(plain(err), "unknown ") { // gRPC's text for an unknown service or method
-		return errors.New("the router or the placement driver runs a release that does not take this call through a router: upgrade it")
 	}
 	return errors.New(plain(err))
 }

@@ -2,7 +2,6 @@ package access
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -36,13 +35,6 @@ func (p *Policy) KeyspaceEvents(namespace string) (classes string, stored bool) 
 		return "", false
 	}
 	return *value, true
-}
-
-// HasKeyspaceEvents reports whether a policy stores notify-keyspace-events for any namespace, including the root
-// namespace.
-func HasKeyspaceEvents(record *pdpb.AccessPolicy) bool {
-	return (record != nil && record.KeyspaceEvents != nil) ||
-		slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return n.KeyspaceEvents != nil })
 }
 
 func validateKeyspaceEvents(record *pdpb.AccessPolicy) error {

@@ -36,11 +36,6 @@ func ParseEviction(name string) (pdpb.Eviction, error) {
 // Evicts reports whether a quota makes its namespace a cache that evicts keys. The quota may be nil.
 func Evicts(q *pdpb.Quota) bool { return q.GetEviction() != pdpb.Eviction_EVICTION_UNSPECIFIED }
 
-// HasCache reports whether any namespace is a cache.
-func HasCache(record *pdpb.AccessPolicy) bool {
-	return slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return Evicts(n.Quota) })
-}
-
 func limitsData(q *pdpb.Quota) bool { return q.GetStorageBytes() > 0 || q.GetKeys() > 0 }
 
 func validateEviction(record *pdpb.AccessPolicy) error {

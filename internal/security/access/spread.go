@@ -27,11 +27,6 @@ const (
 // IsSwitching reports whether the namespace's clients must wait. The namespace may be nil.
 func IsSwitching(n *pdpb.Namespace) bool { return n.GetSpreading().GetStage() == Switching }
 
-// HasSpreading reports whether any namespace is being spread, or was spread while it served.
-func HasSpreading(record *pdpb.AccessPolicy) bool {
-	return slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return n.Spreading != nil || n.SpreadAtMs != 0 })
-}
-
 // commitsSpread reports whether a change is the compare-and-swap that makes a namespace spread (G7).
 func commitsSpread(n, old *pdpb.Namespace) bool {
 	return n.Spread && n.SpreadAtMs != 0 && IsSwitching(old) &&
