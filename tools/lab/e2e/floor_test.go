@@ -57,7 +57,7 @@ func TestEndToEndStoredDataRisesDespiteKills(t *testing.T) {
 }
 
 // What a placement driver and a store log at a raise.
-const clusterRaised, shardRaised = "raised the feature level", "feature level raised"
+const clusterRaised, shardRaised = "raised the feature level", "shard raised to the floor"
 
 // killOnceLogged kills all processes as soon as one of some has logged a text.
 func (c *cluster) killOnceLogged(text string, some ...*process) {
