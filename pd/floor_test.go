@@ -79,7 +79,8 @@ func (c *stoppedCluster) candidacy(newest level.Level) clientv3.LeaseID {
 	if err != nil {
 		c.Fatal(err)
 	}
-	c.put(fmt.Sprintf("/miruvor/election/%x", lease.ID), fmt.Sprintf(`{"name":"old","addr":"127.0.0.1:1","newest_level":%d}`, newest), clientv3.WithLease(lease.ID))
+	c.put(fmt.Sprintf("/miruvor/election/%x", lease.ID), fmt.Sprintf(`{"name":"old","addr":"127.0.0.1:1","newest_level":%d}`, newest),
+		clientv3.WithLease(lease.ID))
 	return lease.ID
 }
 

@@ -124,7 +124,9 @@ func TestADriverAtANewAddressWithholdsTheRecordedStores(t *testing.T) {
 	expect := func(directory, addr string, boot uint64, stores int, ownBackup bool) {
 		t.Helper()
 		c := open(t, p.Addr())
-		resp, err := c.Register(slowCall(t), &pdpb.RegisterRequest{Store: ids[directory], DirectoryId: directory, Boot: boot, Addr: addr, NewestLevel: uint32(level.Newest)})
+		resp, err := c.Register(slowCall(t), &pdpb.RegisterRequest{
+			Store: ids[directory], DirectoryId: directory, Boot: boot, Addr: addr, NewestLevel: uint32(level.Newest),
+		})
 		ids[directory] = resp.GetStore()
 		found, _ := c.Discover(slowCall(t))
 		if len(resp.GetStores()) != stores || (found.GetBackupId() != 0) != ownBackup {

@@ -24,7 +24,9 @@ func TestAStoreFromAnotherClusterIsRefused(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{})
 	c := open(t, p.Addr())
 	c.Bind(0xbad)
-	_, err := c.Register(t.Context(), &pdpb.RegisterRequest{Cluster: 0xbad, Store: 1, DirectoryId: "x", Boot: 1, Nonce: 1, Addr: "x:1", NewestLevel: uint32(level.Newest)})
+	_, err := c.Register(t.Context(), &pdpb.RegisterRequest{
+		Cluster: 0xbad, Store: 1, DirectoryId: "x", Boot: 1, Nonce: 1, Addr: "x:1", NewestLevel: uint32(level.Newest),
+	})
 	if !client.Refused(err) {
 		t.Fatalf("not refused: %v", err)
 	}
@@ -84,7 +86,9 @@ func TestPeersLearnOfAStoreThatRetriedRegistration(t *testing.T) {
 	}
 	known("a")
 	register := func(directory string) error {
-		_, err := p.term.Load().register(t.Context(), &pdpb.RegisterRequest{DirectoryId: directory, Boot: 1, Nonce: 1, Addr: directory + ":7600", NewestLevel: uint32(level.Newest)})
+		_, err := p.term.Load().register(t.Context(), &pdpb.RegisterRequest{
+			DirectoryId: directory, Boot: 1, Nonce: 1, Addr: directory + ":7600", NewestLevel: uint32(level.Newest),
+		})
 		return err
 	}
 	forgetful.mu.Lock()
