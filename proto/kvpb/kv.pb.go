@@ -24,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ValueType is what a key holds. All types but strings are collections, which need feature level 7.
+// ValueType is what a key holds. All types but strings are collections.
 // Their elements are reached through the Redis protocol, and through Dump and Load.
 type ValueType int32
 
@@ -36,7 +36,7 @@ const (
 	ValueType_VALUE_TYPE_ZSET   ValueType = 3
 	ValueType_VALUE_TYPE_LIST   ValueType = 4
 	ValueType_VALUE_TYPE_STREAM ValueType = 5
-	// A string that edits have extended beyond 4 MiB, from feature level 14. Only Redis clients see it as a
+	// A string that edits have extended beyond 4 MiB. Only Redis clients see it as a
 	// string. Append and SetRange work on it, and all other calls treat it as a collection.
 	ValueType_VALUE_TYPE_BITMAP ValueType = 6
 )
@@ -416,7 +416,7 @@ const (
 	CutStep_CUT_STEP_RENEW CutStep = 4
 	// Undo all earlier steps.
 	CutStep_CUT_STEP_RELEASE CutStep = 5
-	// The steps of a client's snapshot have values of their own, which older stores refuse.
+	// The steps of a client's snapshot have values of their own.
 	// Hold off transactions over shards that write in the ranges, and answer when none is prepared.
 	CutStep_CUT_STEP_SNAPSHOT_DRAIN CutStep = 6
 	// Note from now on whether the ranges change. After a drain, also hold back the writes to them.
@@ -1287,10 +1287,10 @@ type GetResponse struct {
 	// Of the value, in bytes; 0 for a collection.
 	Length uint64    `protobuf:"varint,6,opt,name=length,proto3" json:"length,omitempty"`
 	Type   ValueType `protobuf:"varint,7,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
-	// For routers: value and length are those of an op's reply. An older store ignores the op.
+	// For routers: value and length are those of an op's reply.
 	IsReply bool `protobuf:"varint,8,opt,name=is_reply,json=isReply,proto3" json:"is_reply,omitempty"`
 	// For routers, with with_head and outside transactions: the shard's feature level, and the leader's
-	// time since 1970. An older store sets neither.
+	// time since 1970.
 	Level         uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
 	NowMs         uint64 `protobuf:"varint,10,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2393,7 +2393,6 @@ type BatchGetRequest struct {
 	Stale      *Stale   `protobuf:"bytes,2,opt,name=stale,proto3" json:"stale,omitempty"`
 	OmitValues bool     `protobuf:"varint,3,opt,name=omit_values,json=omitValues,proto3" json:"omit_values,omitempty"`
 	// Read all keys at one moment, so that no transaction is seen in part. Not together with stale.
-	// Needs feature level 6.
 	OneMoment bool `protobuf:"varint,4,opt,name=one_moment,json=oneMoment,proto3" json:"one_moment,omitempty"`
 	// As in a get.
 	WithTypes bool `protobuf:"varint,5,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
@@ -2478,7 +2477,7 @@ func (x *BatchGetRequest) GetWithPieces() bool {
 type BatchGetResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Answers []*BatchGetAnswer      `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
-	// Confirms one_moment, which an older router ignores.
+	// Confirms one_moment. Only clients up to 1.0.0-rc.4 read it.
 	OneMoment     bool `protobuf:"varint,2,opt,name=one_moment,json=oneMoment,proto3" json:"one_moment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3184,7 +3183,7 @@ type BatchWriteRequest struct {
 	// At most 1,024 writes and 8 MiB. Writes to one shard are applied in this order, and each sees
 	// the earlier ones.
 	Writes []*Write `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`
-	// All or nothing, conditions included. Below feature level 6 all keys must lie in one shard.
+	// All or nothing, conditions included.
 	Atomic        bool `protobuf:"varint,2,opt,name=atomic,proto3" json:"atomic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3296,10 +3295,10 @@ type Compare struct {
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// Required with a key.
 	Condition *Condition `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
-	// Instead of key and condition. Not together with else_ops. Needs feature level 14.
+	// Instead of key and condition. Not together with else_ops.
 	Range *RangeCondition `protobuf:"bytes,3,opt,name=range,proto3" json:"range,omitempty"`
 	// Set by routers, with the condition absent: the key must not have been created since FetchResponse.absences
-	// returned this number. The comparison may also fail after a change of the leader. An older store ignores this.
+	// returned this number. The comparison may also fail after a change of the leader. A store of 1.0.0-rc.4 ignores this.
 	Absence       uint64 `protobuf:"fixed64,4,opt,name=absence,proto3" json:"absence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3574,8 +3573,7 @@ func (*TxnOp_Write) isTxnOp_Is() {}
 
 // TxnRequest runs then_ops if all comparisons hold, and else_ops otherwise. It holds 1 to 1,024
 // comparisons and operations, and at most 8 MiB. If it would return more than 8 MiB of values, it
-// fails with TOO_LARGE and has no effect. Below feature level 6 all keys must be equal or have the
-// same {tag}.
+// fails with TOO_LARGE and has no effect.
 type TxnRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Compare []*Compare             `protobuf:"bytes,1,rep,name=compare,proto3" json:"compare,omitempty"`
@@ -3586,10 +3584,10 @@ type TxnRequest struct {
 	NonAtomic bool `protobuf:"varint,4,opt,name=non_atomic,json=nonAtomic,proto3" json:"non_atomic,omitempty"`
 	// Answer only the gets. The transaction may then have 16,384 keys, 65,536 comparisons and operations,
 	// and 4,096 ranges. In a large cluster, fewer ranges may span all shards. Not together with
-	// non_atomic. An older router ignores this.
+	// non_atomic.
 	Quiet bool `protobuf:"varint,5,opt,name=quiet,proto3" json:"quiet,omitempty"`
 	// Refuse the whole transaction with TOO_LARGE if one operation meets a limit, such as a get of a
-	// bitmap. Routers set it for Redis's EXEC. A shard below feature level 15 ignores it.
+	// bitmap. Routers set it for Redis's EXEC.
 	StopAtLimit   bool `protobuf:"varint,6,opt,name=stop_at_limit,json=stopAtLimit,proto3" json:"stop_at_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3850,17 +3848,16 @@ func (x *TxnResponse) GetRefusal() *ErrorDetail {
 }
 
 // LargeTxnRequest is a transaction on any keys of one shard. It holds at most 16,384 keys, 65,536
-// comparisons and operations, and 8 MiB. From feature level 8 on, the commit of a wide job may have
+// comparisons and operations, and 8 MiB. The commit of a wide job may have
 // 163,840 comparisons and operations on as many keys.
 type LargeTxnRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Txn   *TxnRequest            `protobuf:"bytes,1,opt,name=txn,proto3" json:"txn,omitempty"`
 	// Answer only the gets, so that the outcome of many writes fits the session.
 	Quiet bool `protobuf:"varint,2,opt,name=quiet,proto3" json:"quiet,omitempty"`
-	// Further comparisons. Send them only to a shard that has reported feature level 8: a store of an
-	// older release ignores them.
+	// Further comparisons.
 	Ranges []*RangeCompare `protobuf:"bytes,3,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	// Replaces all other fields, at feature level 12. An older store refuses the request as empty.
+	// Replaces all other fields.
 	Piece         *TxnPiece `protobuf:"bytes,4,opt,name=piece,proto3" json:"piece,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4226,7 +4223,7 @@ func (x *TxnAttempt) GetLimitMs() uint64 {
 type TxnPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The comparisons and operations on the shard's keys, in their order. A range has only the records
-	// of this shard. An older store refuses it as a comparison without a key.
+	// of this shard.
 	Txn *TxnRequest `protobuf:"bytes,1,opt,name=txn,proto3" json:"txn,omitempty"`
 	// Report only the results of gets.
 	Quiet bool `protobuf:"varint,2,opt,name=quiet,proto3" json:"quiet,omitempty"`
@@ -4442,7 +4439,7 @@ type TxnBranch struct {
 	Results []*TxnResult `protobuf:"bytes,4,rep,name=results,proto3" json:"results,omitempty"`
 	// With too_large: as ErrorDetail.result_not_kept.
 	ResultNotKept bool `protobuf:"varint,5,opt,name=result_not_kept,json=resultNotKept,proto3" json:"result_not_kept,omitempty"`
-	// In a quiet part, from feature level 14: the Refusal of the write at failed_op.
+	// In a quiet part: the Refusal of the write at failed_op.
 	Refusal uint32 `protobuf:"varint,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	// Set by routers in the TxnOthers of a quiet transaction: the lowest and highest hash of the home's
 	// operations. They tell a retry which operations the home had, even if it has split since.
@@ -4539,7 +4536,7 @@ type TxnPrepareRequest struct {
 	// For a part with a range, which may have no key: a hash of the shard, by which TxnFinish is routed.
 	Hash uint32 `protobuf:"fixed32,3,opt,name=hash,proto3" json:"hash,omitempty"`
 	// The part has only ranges without records, and deletes their keys instead of comparing them. It may be stored
-	// despite a BUSY, so it always needs a TxnFinish. Needs feature level 16. An older store ignores this, and so
+	// despite a BUSY, so it always needs a TxnFinish. Needs feature level 16. A store of 1.0.0-rc.4 ignores this, and so
 	// answers "held" only if there is nothing to delete.
 	Flush         bool `protobuf:"varint,4,opt,name=flush,proto3" json:"flush,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4687,7 +4684,7 @@ type TxnOthers struct {
 	// if it would exceed 64 KiB or nothing is written: then no outcome is stored.
 	Results []byte `protobuf:"bytes,3,opt,name=results,proto3" json:"results,omitempty"`
 	// One of them has an op that writes a collection. The home then commits only if it can store the
-	// outcome. Needs feature level 7.
+	// outcome.
 	HasOps        bool `protobuf:"varint,4,opt,name=has_ops,json=hasOps,proto3" json:"has_ops,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5374,7 +5371,7 @@ type FetchRequest struct {
 	// more than 8 MiB means 8 MiB.
 	MaxBytes uint32 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// None, or one for each key: as GetRequest.op, unless it is empty. A key may be named several
-	// times. Ops need feature level 7.
+	// times.
 	Ops [][]byte `protobuf:"bytes,4,rep,name=ops,proto3" json:"ops,omitempty"`
 	// As in a get.
 	Unconfirmed bool `protobuf:"varint,5,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
@@ -5476,7 +5473,7 @@ type FetchResponse struct {
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// The shard is still at known_version, and the other fields are empty.
 	Unchanged bool `protobuf:"varint,4,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
-	// One for each key, for Compare.absence. An older store returns none.
+	// One for each key, for Compare.absence. A store of 1.0.0-rc.4 returns none.
 	Absences      []uint64 `protobuf:"fixed64,5,rep,packed,name=absences,proto3" json:"absences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5547,13 +5544,12 @@ func (x *FetchResponse) GetAbsences() []uint64 {
 	return nil
 }
 
-// CountersRequest reads the keys and bytes that one shard holds of some namespaces. It needs feature level 9.
+// CountersRequest reads the keys and bytes that one shard holds of some namespaces.
 type CountersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The prefix of each namespace; at most 1,024.
 	Namespaces [][]byte `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
 	// If present, even without a shard, the store sums up the target and these shards, and wakes none of them.
-	// Older stores ignore this field and the next two.
 	Others *Targets `protobuf:"bytes,2,opt,name=others,proto3" json:"others,omitempty"`
 	// The indexes of those namespaces for which the store records the use of keys, as for EvictRequest.is_cache.
 	Caches []uint32 `protobuf:"varint,3,rep,packed,name=caches,proto3" json:"caches,omitempty"`
@@ -5692,7 +5688,7 @@ func (x *Removals) GetExpired() uint64 {
 
 type CountersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unset while the shard is counting the data that it had before the level was raised.
+	// Unset while the shard is counting data from before there were counters.
 	Complete bool `protobuf:"varint,1,opt,name=complete,proto3" json:"complete,omitempty"`
 	// If complete, the stored record of each namespace (shard/keys). It is empty for one without keys.
 	Counters [][]byte `protobuf:"bytes,2,rep,name=counters,proto3" json:"counters,omitempty"`
@@ -6128,7 +6124,7 @@ type DumpRequest struct {
 	// Read the key as it was at this cut or snapshot. Not together with stale.
 	CutToken []byte `protobuf:"bytes,3,opt,name=cut_token,json=cutToken,proto3" json:"cut_token,omitempty"`
 	Stale    *Stale `protobuf:"bytes,4,opt,name=stale,proto3" json:"stale,omitempty"`
-	// From feature level 8: how many elements to return, then how many to leave out,
+	// How many elements to return, then how many to leave out,
 	// and so on in turns. The piece is the last if it has all of them. At most 4,096 numbers.
 	Stretches []uint64 `protobuf:"varint,5,rep,packed,name=stretches,proto3" json:"stretches,omitempty"`
 	// As in a get. A dump of a cut never counts as a use.
@@ -6910,8 +6906,7 @@ type ScanRequest struct {
 	// fails at the first collection with INVALID_ARGUMENT and wrong_type.
 	WithTypes bool `protobuf:"varint,9,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
 	// With with_types: the value of a small collection is an encoded Piece with all its elements. Read
-	// a collection without a value with Dump: it is larger than about 4 KiB or is being loaded, or the
-	// router or the store is too old to know this field.
+	// a collection without a value with Dump: it is larger than about 4 KiB or is being loaded.
 	WithPieces bool `protobuf:"varint,10,opt,name=with_pieces,json=withPieces,proto3" json:"with_pieces,omitempty"`
 	// Set Record.size. The size of a collection of over 1 MiB is estimated from samples. A scan of a cut
 	// refuses this field.
@@ -7278,18 +7273,18 @@ type ScanPageRequest struct {
 	KeysOnly  bool   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	Stale     *Stale `protobuf:"bytes,7,opt,name=stale,proto3" json:"stale,omitempty"`
 	WithTypes bool   `protobuf:"varint,8,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
-	// With with_types: the value of a collection is its head. An older store ignores this.
+	// With with_types: the value of a collection is its head.
 	WithHeads bool `protobuf:"varint,9,opt,name=with_heads,json=withHeads,proto3" json:"with_heads,omitempty"`
 	// This is a shard's first page of a scan over all shards. Each further shard would add such a
 	// page, so the placement driver splits no shard while they are frequent.
 	FirstOfAll bool `protobuf:"varint,80,opt,name=first_of_all,json=firstOfAll,proto3" json:"first_of_all,omitempty"`
 	// Further shards whose records the store may merge into the page. It may also ignore them.
 	Others *Targets `protobuf:"bytes,81,opt,name=others,proto3" json:"others,omitempty"`
-	// Set Record.size. An older store ignores this.
+	// Set Record.size.
 	WithSizes bool `protobuf:"varint,90,opt,name=with_sizes,json=withSizes,proto3" json:"with_sizes,omitempty"`
-	// As in a get. An older store ignores this, at least in a page with others.
+	// As in a get. A store of 1.0.0-rc.4 ignores this in a page with others.
 	Unconfirmed bool `protobuf:"varint,91,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	// Return stamps. An older store ignores this.
+	// Return stamps. A store of 1.0.0-rc.4 ignores this.
 	WithStamps bool `protobuf:"varint,92,opt,name=with_stamps,json=withStamps,proto3" json:"with_stamps,omitempty"`
 	// With with_stamps: return no records.
 	OnlyStamps    bool `protobuf:"varint,93,opt,name=only_stamps,json=onlyStamps,proto3" json:"only_stamps,omitempty"`
@@ -7813,7 +7808,7 @@ type WatchRequest struct {
 	KeysOnly  bool `protobuf:"varint,7,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	// Deliver whole commits. A commit is what one write, atomic batch or transaction changes in one shard.
 	// Its changes arrive with no others in between, the last has ends_commit, and no token lies within
-	// it. No value is omitted, except with keys_only. Needs feature level 14.
+	// it. No value is omitted, except with keys_only.
 	WholeCommits  bool `protobuf:"varint,8,opt,name=whole_commits,json=wholeCommits,proto3" json:"whole_commits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7919,7 +7914,7 @@ type WatchResponse struct {
 	// Set on the messages of a resumed watch until all its shards have answered, and it has sent every
 	// write that was acknowledged before the call. The first message without it has a token.
 	CatchingUp bool `protobuf:"varint,5,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
-	// In the first message of a call: confirms whole_commits, which an older router ignores.
+	// In the first message of a call: confirms whole_commits.
 	WholeCommits  bool `protobuf:"varint,6,opt,name=whole_commits,json=wholeCommits,proto3" json:"whole_commits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8360,7 +8355,7 @@ type FeedPosition struct {
 	Generation uint32 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
 	Version    uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Tells this history from one that has the same versions, as after a return to volume snapshots.
-	// It is zero below feature level 15, and for a moment after a recovery or split.
+	// It is zero for a moment after a recovery or split.
 	HistoryId     uint32 `protobuf:"fixed32,3,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8432,7 +8427,7 @@ type FeedPageRequest struct {
 	Hint uint64 `protobuf:"varint,5,opt,name=hint,proto3" json:"hint,omitempty"`
 	// The router can decode changes that name their commit and their kept value.
 	WithCommits bool `protobuf:"varint,6,opt,name=with_commits,json=withCommits,proto3" json:"with_commits,omitempty"`
-	// Makes the shard keep the values of its next changes too. Ignored below feature level 14.
+	// Makes the shard keep the values of its next changes too.
 	KeepValues bool `protobuf:"varint,7,opt,name=keep_values,json=keepValues,proto3" json:"keep_values,omitempty"`
 	// Instead of after: return only this value.
 	Value *KeptValue `protobuf:"bytes,8,opt,name=value,proto3" json:"value,omitempty"`
@@ -9091,7 +9086,7 @@ func (*ReleaseSnapshotResponse) Descriptor() ([]byte, []int) {
 
 type CreateCutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Have the shards record their changes, and keep them for CutChanges at a later cut. Needs feature level 8.
+	// Have the shards record their changes, and keep them for CutChanges at a later cut.
 	HoldHistory bool `protobuf:"varint,1,opt,name=hold_history,json=holdHistory,proto3" json:"hold_history,omitempty"`
 	// For miructl: the cut has only the shard of this key, and shows all other shards as empty.
 	OnlyShardOf []byte `protobuf:"bytes,10,opt,name=only_shard_of,json=onlyShardOf,proto3" json:"only_shard_of,omitempty"`
@@ -9474,7 +9469,7 @@ func (x *CollectionEdit) GetRuns() []byte {
 	return nil
 }
 
-// ScanCutRequest is no field of ScanRequest, because older routers would ignore that.
+// ScanCutRequest is a scan of the state that a cut has fixed.
 type ScanCutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Token []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
@@ -9750,7 +9745,7 @@ type SetModeRequest struct {
 	Mode *Mode `protobuf:"bytes,1,opt,name=mode,proto3" json:"mode,omitempty"`
 	// A shard that accepts the mode gives later writes higher versions than this.
 	VersionFloor uint64 `protobuf:"varint,2,opt,name=version_floor,json=versionFloor,proto3" json:"version_floor,omitempty"`
-	// From a router to a store. An older router would take modes with different signs for different modes.
+	// From a router to a store, and always set. Only stores of 1.0.0-rc.4 read it.
 	WantsLossSigns bool `protobuf:"varint,3,opt,name=wants_loss_signs,json=wantsLossSigns,proto3" json:"wants_loss_signs,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -9811,7 +9806,7 @@ type SetModeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The distinct modes that the shards have afterwards.
 	Modes []*Mode `protobuf:"bytes,1,rep,name=modes,proto3" json:"modes,omitempty"`
-	// Of all shards. Unset if the router or a store is too old.
+	// Of all shards.
 	LossSigns     *LossSigns `protobuf:"bytes,2,opt,name=loss_signs,json=lossSigns,proto3" json:"loss_signs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10011,8 +10006,7 @@ type SetGateResponse struct {
 	Gate *Gate `protobuf:"bytes,2,opt,name=gate,proto3" json:"gate,omitempty"`
 	// The lowest time of the shards.
 	TimeMs uint64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	// Changes whenever one of the shards is recovered, and not when one splits. Below feature level 15,
-	// only a recovery with a known risk of a loss changes it.
+	// Changes whenever one of the shards is recovered, and not when one splits.
 	Losses uint64 `protobuf:"varint,4,opt,name=losses,proto3" json:"losses,omitempty"`
 	// The highest version of the shards.
 	Version       uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
@@ -10945,11 +10939,11 @@ type PinPageRequest struct {
 	// As in the response to the pin.
 	Index uint64           `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Page  *ScanPageRequest `protobuf:"bytes,3,opt,name=page,proto3" json:"page,omitempty"`
-	// Instead of page, from feature level 8: as in CutChangesRequest.
+	// Instead of page: as in CutChangesRequest.
 	ChangedAfter *CutPosition `protobuf:"bytes,4,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`
 	// As in CutStepRequest.
 	Owner uint64 `protobuf:"fixed64,5,opt,name=owner,proto3" json:"owner,omitempty"`
-	// Instead of page: the prefix of a namespace whose counters are wanted. An older store finds the request invalid.
+	// Instead of page: the prefix of a namespace whose counters are wanted. A store of 1.0.0-rc.4 finds the request invalid.
 	CountedNamespace []byte `protobuf:"bytes,6,opt,name=counted_namespace,json=countedNamespace,proto3" json:"counted_namespace,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -11100,7 +11094,7 @@ func (x *PinGetRequest) GetOwner() uint64 {
 }
 
 // EvictRequest asks a shard's leader for the size of a namespace, and for one step of eviction towards a
-// target. It may be repeated. It passes only between routers and stores, and needs feature level 9.
+// target. It may be repeated. It passes only between routers and stores.
 type EvictRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Of the namespace.
@@ -11182,7 +11176,7 @@ func (x *EvictRequest) GetPolicyRevision() uint64 {
 	return 0
 }
 
-// SetFreezeRequest stops or resumes expiry and eviction for one namespace in one shard, at feature level 15.
+// SetFreezeRequest stops or resumes expiry and eviction for one namespace in one shard.
 // Request.freeze_id names the freeze.
 type SetFreezeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -11439,7 +11433,7 @@ type EvictResponse struct {
 	Term          uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	EvictedInTerm uint64 `protobuf:"varint,7,opt,name=evicted_in_term,json=evictedInTerm,proto3" json:"evicted_in_term,omitempty"`
 	ExpiredInTerm uint64 `protobuf:"varint,8,opt,name=expired_in_term,json=expiredInTerm,proto3" json:"expired_in_term,omitempty"`
-	// Absent unless is_cache was set, and from older stores, which ignore min_idle_ms and scan.
+	// Absent unless is_cache was set.
 	ColdKeys      *ColdKeys `protobuf:"bytes,9,opt,name=cold_keys,json=coldKeys,proto3" json:"cold_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -13170,7 +13164,7 @@ type ErrorDetail struct {
 	// With BUSY from a store: the gate that the request has met. Clients never get it.
 	Gate *Gate `protobuf:"bytes,15,opt,name=gate,proto3" json:"gate,omitempty"`
 	// The limit that the request has met, such as "key", "value" or "reply"; "level" if it waits for a
-	// feature level. docs/operations/troubleshooting.md lists them. Older releases leave it empty.
+	// feature level. docs/operations/troubleshooting.md lists them.
 	Limit         string `protobuf:"bytes,16,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

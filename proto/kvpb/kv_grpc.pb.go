@@ -76,8 +76,7 @@ type KVClient interface {
 	BatchGet(ctx context.Context, in *BatchGetRequest, opts ...grpc.CallOption) (*BatchGetResponse, error)
 	// One answer per write, in the order of the request.
 	BatchWrite(ctx context.Context, in *BatchWriteRequest, opts ...grpc.CallOption) (*BatchWriteResponse, error)
-	// Compares, reads and writes keys in one step. Needs feature level 3, and level 6 unless all
-	// keys have one {tag}.
+	// Compares, reads and writes keys in one step.
 	Txn(ctx context.Context, in *TxnRequest, opts ...grpc.CallOption) (*TxnResponse, error)
 	// Keys in ascending (or descending) byte order over the whole store, as they are at one
 	// moment during the call.
@@ -85,10 +84,10 @@ type KVClient interface {
 	// Removes the keys of a range in bounded steps, and reports each step.
 	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteRangeResponse], error)
 	// Sends every change of a key, a prefix or a range, each key's in order and without a gap,
-	// until the call ends. Needs feature level 5.
+	// until the call ends.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 	// Carries many watches on one stream, which costs the router much less than a call for each.
-	// The watches end with the stream. Needs feature level 5.
+	// The watches end with the stream.
 	Watches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WatchesRequest, WatchesResponse], error)
 	// Fixes the state of a range at one moment. It needs read on the range. The snapshot lasts until
 	// ReleaseSnapshot, for 30 s without a read, and for at most an hour. Later reads fail with CUT_LOST.
@@ -109,19 +108,19 @@ type KVClient interface {
 	CutChanges(ctx context.Context, in *CutChangesRequest, opts ...grpc.CallOption) (*CutChangesResponse, error)
 	// Lets the stores discard what only the cut needs. Needs read on all keys.
 	ReleaseCut(ctx context.Context, in *ReleaseCutRequest, opts ...grpc.CallOption) (*ReleaseCutResponse, error)
-	// Returns one piece of a collection. Needs feature level 7.
+	// Returns one piece of a collection.
 	Dump(ctx context.Context, in *DumpRequest, opts ...grpc.CallOption) (*DumpResponse, error)
-	// Stores one piece of a collection. Needs feature level 7.
+	// Stores one piece of a collection.
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error)
 	// Load for many keys, with one answer each, in the order of the request. It is not atomic.
 	BatchLoad(ctx context.Context, in *BatchLoadRequest, opts ...grpc.CallOption) (*BatchLoadResponse, error)
-	// Sets or reads the mode of all shards, for miructl. Needs feature level 8, and the role admin to set it or read on all keys to read it.
+	// Sets or reads the mode of all shards, for miructl. Needs the role admin to set it, or read on all keys to read it.
 	SetMode(ctx context.Context, in *SetModeRequest, opts ...grpc.CallOption) (*SetModeResponse, error)
 	// Writes to a standby, for miructl. Needs the role admin, and is charged to no quota.
 	StandbyWrite(ctx context.Context, in *StandbyWriteRequest, opts ...grpc.CallOption) (*StandbyWriteResponse, error)
-	// Sets or reads the gate of a namespace's prefix, for miructl. Needs the role admin and feature level 13.
+	// Sets or reads the gate of a namespace's prefix, for miructl. Needs the role admin.
 	SetGate(ctx context.Context, in *SetGateRequest, opts ...grpc.CallOption) (*SetGateResponse, error)
-	// Creates the etcd of a namespace, or sets the length of its history, for miructl. Needs the role admin and feature level 15.
+	// Creates the etcd of a namespace, or sets the length of its history, for miructl. Needs the role admin.
 	SetEtcd(ctx context.Context, in *SetEtcdRequest, opts ...grpc.CallOption) (*SetEtcdResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves Get, the writes of
 	// one key, BatchWrite and Txn.
@@ -519,8 +518,7 @@ type KVServer interface {
 	BatchGet(context.Context, *BatchGetRequest) (*BatchGetResponse, error)
 	// One answer per write, in the order of the request.
 	BatchWrite(context.Context, *BatchWriteRequest) (*BatchWriteResponse, error)
-	// Compares, reads and writes keys in one step. Needs feature level 3, and level 6 unless all
-	// keys have one {tag}.
+	// Compares, reads and writes keys in one step.
 	Txn(context.Context, *TxnRequest) (*TxnResponse, error)
 	// Keys in ascending (or descending) byte order over the whole store, as they are at one
 	// moment during the call.
@@ -528,10 +526,10 @@ type KVServer interface {
 	// Removes the keys of a range in bounded steps, and reports each step.
 	DeleteRange(*DeleteRangeRequest, grpc.ServerStreamingServer[DeleteRangeResponse]) error
 	// Sends every change of a key, a prefix or a range, each key's in order and without a gap,
-	// until the call ends. Needs feature level 5.
+	// until the call ends.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	// Carries many watches on one stream, which costs the router much less than a call for each.
-	// The watches end with the stream. Needs feature level 5.
+	// The watches end with the stream.
 	Watches(grpc.BidiStreamingServer[WatchesRequest, WatchesResponse]) error
 	// Fixes the state of a range at one moment. It needs read on the range. The snapshot lasts until
 	// ReleaseSnapshot, for 30 s without a read, and for at most an hour. Later reads fail with CUT_LOST.
@@ -552,19 +550,19 @@ type KVServer interface {
 	CutChanges(context.Context, *CutChangesRequest) (*CutChangesResponse, error)
 	// Lets the stores discard what only the cut needs. Needs read on all keys.
 	ReleaseCut(context.Context, *ReleaseCutRequest) (*ReleaseCutResponse, error)
-	// Returns one piece of a collection. Needs feature level 7.
+	// Returns one piece of a collection.
 	Dump(context.Context, *DumpRequest) (*DumpResponse, error)
-	// Stores one piece of a collection. Needs feature level 7.
+	// Stores one piece of a collection.
 	Load(context.Context, *LoadRequest) (*LoadResponse, error)
 	// Load for many keys, with one answer each, in the order of the request. It is not atomic.
 	BatchLoad(context.Context, *BatchLoadRequest) (*BatchLoadResponse, error)
-	// Sets or reads the mode of all shards, for miructl. Needs feature level 8, and the role admin to set it or read on all keys to read it.
+	// Sets or reads the mode of all shards, for miructl. Needs the role admin to set it, or read on all keys to read it.
 	SetMode(context.Context, *SetModeRequest) (*SetModeResponse, error)
 	// Writes to a standby, for miructl. Needs the role admin, and is charged to no quota.
 	StandbyWrite(context.Context, *StandbyWriteRequest) (*StandbyWriteResponse, error)
-	// Sets or reads the gate of a namespace's prefix, for miructl. Needs the role admin and feature level 13.
+	// Sets or reads the gate of a namespace's prefix, for miructl. Needs the role admin.
 	SetGate(context.Context, *SetGateRequest) (*SetGateResponse, error)
-	// Creates the etcd of a namespace, or sets the length of its history, for miructl. Needs the role admin and feature level 15.
+	// Creates the etcd of a namespace, or sets the length of its history, for miructl. Needs the role admin.
 	SetEtcd(context.Context, *SetEtcdRequest) (*SetEtcdResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves Get, the writes of
 	// one key, BatchWrite and Txn.

@@ -1646,8 +1646,7 @@ type CountNamespaceResponse struct {
 	CountedMsAgo uint64 `protobuf:"varint,2,opt,name=counted_ms_ago,json=countedMsAgo,proto3" json:"counted_ms_ago,omitempty"`
 	// Those that have keys, in order.
 	Databases []*DatabaseSize `protobuf:"bytes,3,rep,name=databases,proto3" json:"databases,omitempty"`
-	// Of all keys under the namespace's prefix, also those of no database. Below feature level 9, a
-	// spread namespace with more than a million keys is estimated from one shard.
+	// Of all keys under the namespace's prefix, also those of no database.
 	Keys         uint64 `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`
 	StorageBytes uint64 `protobuf:"varint,5,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
 	// Of an etcd, unless no read of it has succeeded.

@@ -655,14 +655,13 @@ type Store struct {
 	// Labels set by an administrator. They override the store's own.
 	GivenLabels map[string]string `protobuf:"bytes,21,rep,name=given_labels,json=givenLabels,proto3" json:"given_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Set if it began empty at the address of another store: the ID of the first store in that line of
-	// succession. Stored from feature level 10 on.
+	// succession.
 	Line uint64 `protobuf:"varint,75,opt,name=line,proto3" json:"line,omitempty"`
 	// It was removed in favour of a new store, after the others were confirmed to hold its writes.
 	Replaced bool `protobuf:"varint,47,opt,name=replaced,proto3" json:"replaced,omitempty"`
-	// The last boots before the registered one, oldest first. Stored from feature level 10 on.
+	// The last boots before the registered one, oldest first.
 	Ancestors []*BootMark `protobuf:"bytes,48,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
-	// When it was replaced at its own request, by the wall clock of the placement driver. Stored from
-	// feature level 10 on.
+	// When it was replaced at its own request, by the wall clock of the placement driver.
 	ReplacedAtMs  int64 `protobuf:"varint,49,opt,name=replaced_at_ms,json=replacedAtMs,proto3" json:"replaced_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1092,15 +1091,14 @@ type Formation struct {
 	Source uint64 `protobuf:"varint,5,opt,name=source,proto3" json:"source,omitempty"`
 	// Describes the acknowledged writes that the base may lack; empty if none.
 	Loss string `protobuf:"bytes,6,opt,name=loss,proto3" json:"loss,omitempty"`
-	// Wall clock of the placement driver. Versions derive from it from level 2 on.
+	// Wall clock of the placement driver. Versions derive from it.
 	AtMs uint64 `protobuf:"varint,7,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	// The feature level of a generation that starts empty. Unset at level 1, whose
-	// placement drivers reject records with unknown fields.
+	// The feature level of a generation that starts empty. Unset means 1.
 	Level uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
-	// The newest earlier generation that began with a loss; zero if none. Recoveries set it from
-	// level 5 on, and the children of a split inherit it.
+	// The newest earlier generation that began with a loss; zero if none. Recoveries set it,
+	// and the children of a split inherit it.
 	LossyGeneration uint32 `protobuf:"varint,31,opt,name=lossy_generation,json=lossyGeneration,proto3" json:"lossy_generation,omitempty"`
-	// Where up to 16 earlier generations began, oldest first. Recoveries set it from level 10 on.
+	// Where up to 16 earlier generations began, oldest first. Recoveries set it.
 	Earlier       []*Base `protobuf:"bytes,63,rep,name=earlier,proto3" json:"earlier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1518,9 +1516,9 @@ type Shard struct {
 	// The shard whose split created this one; zero for an initial shard. Until that split has
 	// ended, and for ever if it is void, a child has generation zero and no stores.
 	Parent uint64 `protobuf:"varint,8,opt,name=parent,proto3" json:"parent,omitempty"`
-	// The latest attempt to split this shard. Stored from feature level 4 on.
+	// The latest attempt to split this shard.
 	Split *Split `protobuf:"bytes,9,opt,name=split,proto3" json:"split,omitempty"`
-	// The recent losses of earlier formations, oldest first. Stored from feature level 10 on.
+	// The recent losses of earlier formations, oldest first.
 	EarlierLosses []*Loss `protobuf:"bytes,75,rep,name=earlier_losses,json=earlierLosses,proto3" json:"earlier_losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

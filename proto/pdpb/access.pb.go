@@ -28,7 +28,7 @@ const (
 type KeyspaceState int32
 
 const (
-	// The cluster's feature level is too low.
+	// The check of these prefixes has not begun.
 	KeyspaceState_KEYSPACE_STATE_UNSPECIFIED KeyspaceState = 0
 	// No router has yet found these prefixes free of older keys.
 	KeyspaceState_KEYSPACE_STATE_CHECKING KeyspaceState = 1
@@ -208,11 +208,11 @@ type AccessPolicy struct {
 	UsersWithheld bool `protobuf:"varint,10,opt,name=users_withheld,json=usersWithheld,proto3" json:"users_withheld,omitempty"`
 	// The root's notify-keyspace-events; see Namespace.keyspace_events.
 	KeyspaceEvents *string `protobuf:"bytes,55,opt,name=keyspace_events,json=keyspaceEvents,proto3,oneof" json:"keyspace_events,omitempty"`
-	// Tells a router that the cluster's feature level allows keyspace_events. Never stored.
+	// Set in each RouteUpdate, and never stored. Only routers of 1.0.0-rc.4 read it.
 	StoresKeyspaceEvents bool `protobuf:"varint,56,opt,name=stores_keyspace_events,json=storesKeyspaceEvents,proto3" json:"stores_keyspace_events,omitempty"`
-	// Only in a RouteUpdate: a feature level that every shard has reached. Unset by an older driver.
+	// Only in a RouteUpdate: a feature level that every shard has reached.
 	ShardsLevel uint32 `protobuf:"varint,57,opt,name=shards_level,json=shardsLevel,proto3" json:"shards_level,omitempty"`
-	// Only in a RouteUpdate: what every store is certain to provide. Unset by an older driver.
+	// Only in a RouteUpdate: what every store is certain to provide.
 	Durability    *metapb.Durability `protobuf:"bytes,31,opt,name=durability,proto3" json:"durability,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -362,20 +362,20 @@ type Namespace struct {
 	// Its keys are being deleted, and it serves no client. This cannot be undone.
 	Removing bool `protobuf:"varint,5,opt,name=removing,proto3" json:"removing,omitempty"`
 	// Not zero while a restore replaces its keys, and it serves no client. It is the revision of
-	// the policy at which the last run of the restore began. From feature level 13.
+	// the policy at which the last run of the restore began.
 	Restoring uint64 `protobuf:"varint,12,opt,name=restoring,proto3" json:"restoring,omitempty"`
 	// Random. It tells a namespace from an earlier one with its name.
 	Id uint64 `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"`
 	// The letters of notify-keyspace-events; empty means no events. While it is unset, each router's
-	// --redis-notify-keyspace-events applies. From feature level 9.
+	// --redis-notify-keyspace-events applies.
 	KeyspaceEvents *string `protobuf:"bytes,7,opt,name=keyspace_events,json=keyspaceEvents,proto3,oneof" json:"keyspace_events,omitempty"`
-	// Routers present themselves to its Redis clients as a Redis Cluster. From feature level 10.
+	// Routers present themselves to its Redis clients as a Redis Cluster.
 	RedisCluster bool `protobuf:"varint,8,opt,name=redis_cluster,json=redisCluster,proto3" json:"redis_cluster,omitempty"`
-	// Set while the prefix of the other layout may have keys. From feature level 13.
+	// Set while the prefix of the other layout may have keys.
 	Spreading *Spreading `protobuf:"bytes,20,opt,name=spreading,proto3" json:"spreading,omitempty"`
 	// If it was spread while it served: the time of its former shard when the old prefix closed.
 	SpreadAtMs uint64 `protobuf:"varint,21,opt,name=spread_at_ms,json=spreadAtMs,proto3" json:"spread_at_ms,omitempty"`
-	// It is an etcd, which routers serve on --etcd-addr. It stays in one shard. From feature level 15.
+	// It is an etcd, which routers serve on --etcd-addr. It stays in one shard.
 	Etcd          bool `protobuf:"varint,22,opt,name=etcd,proto3" json:"etcd,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -933,7 +933,7 @@ type Quota struct {
 	Watches uint64 `protobuf:"varint,4,opt,name=watches,proto3" json:"watches,omitempty"`
 	// Of one copy of the keys, values and elements, before compression.
 	StorageBytes uint64 `protobuf:"varint,5,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
-	// Only for a namespace with a limit of keys or storage. Needs feature level 9.
+	// Only for a namespace with a limit of keys or storage.
 	Eviction      Eviction `protobuf:"varint,6,opt,name=eviction,proto3,enum=miruvor.pd.v1.Eviction" json:"eviction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1050,20 +1050,15 @@ func (*GetAccessRequest) Descriptor() ([]byte, []int) {
 type GetAccessResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Policy *AccessPolicy          `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	// Unset by a driver that would drop Quota.storage_bytes.
-	KnowsStorageQuotas bool `protobuf:"varint,2,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
-	// Unset by a driver that cannot store Quota.eviction.
-	KnowsEviction bool `protobuf:"varint,45,opt,name=knows_eviction,json=knowsEviction,proto3" json:"knows_eviction,omitempty"`
-	// Unset by a driver of a release without keyspace_events.
+	// These six are always set. Only 1.0.0-rc.4 reads them.
+	KnowsStorageQuotas  bool `protobuf:"varint,2,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
+	KnowsEviction       bool `protobuf:"varint,45,opt,name=knows_eviction,json=knowsEviction,proto3" json:"knows_eviction,omitempty"`
 	KnowsKeyspaceEvents bool `protobuf:"varint,55,opt,name=knows_keyspace_events,json=knowsKeyspaceEvents,proto3" json:"knows_keyspace_events,omitempty"`
-	// Unset by a driver that cannot store Namespace.redis_cluster.
-	KnowsRedisCluster bool `protobuf:"varint,56,opt,name=knows_redis_cluster,json=knowsRedisCluster,proto3" json:"knows_redis_cluster,omitempty"`
-	// Unset by a driver that cannot store Namespace.spreading.
-	KnowsSpreading bool `protobuf:"varint,60,opt,name=knows_spreading,json=knowsSpreading,proto3" json:"knows_spreading,omitempty"`
-	// Unset by a driver that cannot store Namespace.etcd.
-	KnowsEtcd     bool `protobuf:"varint,61,opt,name=knows_etcd,json=knowsEtcd,proto3" json:"knows_etcd,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KnowsRedisCluster   bool `protobuf:"varint,56,opt,name=knows_redis_cluster,json=knowsRedisCluster,proto3" json:"knows_redis_cluster,omitempty"`
+	KnowsSpreading      bool `protobuf:"varint,60,opt,name=knows_spreading,json=knowsSpreading,proto3" json:"knows_spreading,omitempty"`
+	KnowsEtcd           bool `protobuf:"varint,61,opt,name=knows_etcd,json=knowsEtcd,proto3" json:"knows_etcd,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *GetAccessResponse) Reset() {
@@ -1241,13 +1236,12 @@ type SetAccessRequest struct {
 	Policy *AccessPolicy `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
 	// Random, and the same in retries.
 	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// Without this, a Quota.storage_bytes of zero keeps the stored limit.
+	// Always set these two. Only placement drivers of 1.0.0-rc.4 read them.
 	KnowsStorageQuotas bool `protobuf:"varint,3,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
-	// Without this, the namespaces stay as they are, and so do those of users and tokens.
-	KnowsNamespaces bool `protobuf:"varint,4,opt,name=knows_namespaces,json=knowsNamespaces,proto3" json:"knows_namespaces,omitempty"`
-	// The change is not copied from a primary, so a standby may refuse it. An older client never sets it.
+	KnowsNamespaces    bool `protobuf:"varint,4,opt,name=knows_namespaces,json=knowsNamespaces,proto3" json:"knows_namespaces,omitempty"`
+	// The change is not copied from a primary, so a standby may refuse it.
 	Local bool `protobuf:"varint,5,opt,name=local,proto3" json:"local,omitempty"`
-	// Without this, a namespace that keeps a limit also keeps its Quota.eviction.
+	// Without this, the call is refused: a caller that lacks some fields of the policy would delete them.
 	KnowsEviction bool `protobuf:"varint,45,opt,name=knows_eviction,json=knowsEviction,proto3" json:"knows_eviction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1331,7 +1325,7 @@ type SetAccessResponse struct {
 	Conflict    bool                 `protobuf:"varint,1,opt,name=conflict,proto3" json:"conflict,omitempty"`
 	Revision    uint64               `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	Unconfirmed []*UnconfirmedRouter `protobuf:"bytes,3,rep,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	// Unset by a driver that has dropped Quota.storage_bytes.
+	// Always set. Only 1.0.0-rc.4 reads it.
 	KnowsStorageQuotas bool `protobuf:"varint,4,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -1668,7 +1662,7 @@ type ListNamespacesResponse struct {
 	Obstacle string `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	// AccessPolicy.keyspace_events, for a caller that may view the cluster.
 	RootKeyspaceEvents *string `protobuf:"bytes,55,opt,name=root_keyspace_events,json=rootKeyspaceEvents,proto3,oneof" json:"root_keyspace_events,omitempty"`
-	// Of the policy. Zero from an older placement driver.
+	// Of the policy.
 	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1855,7 +1849,7 @@ type NamespaceUsage struct {
 	// Some clients that have sent full keys of a namespace of one shard in the last hour. Only for a
 	// caller that may view the cluster.
 	FullKeyClients []string `protobuf:"bytes,61,rep,name=full_key_clients,json=fullKeyClients,proto3" json:"full_key_clients,omitempty"`
-	// Set while spread_runs is, unless a router, the placement driver or miructl is too old for it.
+	// Set while spread_runs is.
 	SpreadProgress *metapb.SpreadProgress `protobuf:"bytes,62,opt,name=spread_progress,json=spreadProgress,proto3" json:"spread_progress,omitempty"`
 	// Some commands of a namespace of one shard that would have been refused if it were spread, in the last day.
 	SpreadExcesses []*LimitExcess `protobuf:"bytes,63,rep,name=spread_excesses,json=spreadExcesses,proto3" json:"spread_excesses,omitempty"`

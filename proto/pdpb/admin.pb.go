@@ -622,7 +622,7 @@ type IsolateNamespaceResponse struct {
 	Waits string `protobuf:"bytes,6,opt,name=waits,proto3" json:"waits,omitempty"`
 	// A lasting side effect of the remaining splits, for the administrator.
 	Warning string `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`
-	// The number of shards that the cluster has in the end. Each split adds one. An older driver leaves it zero.
+	// The number of shards that the cluster has in the end. Each split adds one.
 	ShardsAfter   uint32 `protobuf:"varint,8,opt,name=shards_after,json=shardsAfter,proto3" json:"shards_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2176,8 +2176,7 @@ type SetConfigRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Empty: the default.
 	Value string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// Accepts the risk of turning txn.sync off, or split.auto on below feature level 6. Without it,
-	// these changes are refused.
+	// Accepts the risk of a change that weakens durability, such as turning txn.sync off. Without it, such a change is refused.
 	Confirmed     bool `protobuf:"varint,80,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -268,7 +268,7 @@ type ReportBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unset between two deltas, and from a spare.
 	Backup *BackupStatus `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`
-	// Unset from a standby, and from an older process.
+	// Unset from a standby.
 	Process       *BackupProcess `protobuf:"bytes,2,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -63,7 +63,7 @@ type ListEventsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Those that still last come first, and then the others by their end, latest first.
 	Events []*Event `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
-	// The list outlasts this leader of the placement drivers. That needs feature level 15.
+	// The list outlasts this leader of the placement drivers. Always set. Only 1.0.0-rc.4 reads it.
 	Persistent    bool `protobuf:"varint,2,opt,name=persistent,proto3" json:"persistent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

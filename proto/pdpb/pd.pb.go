@@ -588,7 +588,7 @@ type RegisterRequest struct {
 	Labels      map[string]string `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The earlier boots of the data directory, oldest first.
 	Ancestors []*metapb.BootMark `protobuf:"bytes,9,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
-	// The store's copy of the placement driver's records, without the records. An older store leaves it unset.
+	// The store's copy of the placement driver's records, without the records.
 	Copy *RecordsCopy `protobuf:"bytes,10,opt,name=copy,proto3" json:"copy,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
 	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
@@ -909,7 +909,7 @@ func (x *CheckRebuiltRequest) GetReserveBytes() uint64 {
 
 type CheckRebuiltResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Never set: an older store would delete the files on it, whatever they hold.
+	// Never set.
 	Rebuilt bool `protobuf:"varint,1,opt,name=rebuilt,proto3" json:"rebuilt,omitempty"`
 	// Why the files are to be deleted now, or why they wait for an administrator. With neither, they
 	// wait for the rebuild.
@@ -1137,7 +1137,7 @@ type ReplicaReport struct {
 	Receiving *SnapshotProgress   `protobuf:"bytes,21,opt,name=receiving,proto3" json:"receiving,omitempty"`
 	// The applied index that survives a power failure.
 	Durable uint64 `protobuf:"varint,30,opt,name=durable,proto3" json:"durable,omitempty"`
-	// The index of the last entry in the log; 0 from stores of a release that does not tell it.
+	// The index of the last entry in the log.
 	LastIndex uint64 `protobuf:"varint,47,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	// The greatest fence that has been applied.
 	Fence *metapb.Fence `protobuf:"bytes,31,opt,name=fence,proto3" json:"fence,omitempty"`
@@ -1148,8 +1148,7 @@ type ReplicaReport struct {
 	Departed []uint64 `protobuf:"varint,33,rep,packed,name=departed,proto3" json:"departed,omitempty"`
 	// The log holds a change of the members that is not applied yet.
 	ConfPending bool `protobuf:"varint,34,opt,name=conf_pending,json=confPending,proto3" json:"conf_pending,omitempty"`
-	// The index of the newest change of the members in the log, applied or not; 0
-	// from stores of a release that does not tell it.
+	// The index of the newest change of the members in the log, applied or not.
 	ConfInLog uint64 `protobuf:"varint,37,opt,name=conf_in_log,json=confInLog,proto3" json:"conf_in_log,omitempty"`
 	// It has left its group and lost its log: it does not even vote any more.
 	Retired bool `protobuf:"varint,36,opt,name=retired,proto3" json:"retired,omitempty"`
@@ -2197,14 +2196,12 @@ type StoreStats struct {
 	FirstScanPages   uint64 `protobuf:"varint,80,opt,name=first_scan_pages,json=firstScanPages,proto3" json:"first_scan_pages,omitempty"`
 	OverloadRefusals uint64 `protobuf:"varint,81,opt,name=overload_refusals,json=overloadRefusals,proto3" json:"overload_refusals,omitempty"`
 	// The last sequence number of the database that this boot has synced.
-	SyncedSequence uint64 `protobuf:"varint,82,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
-	// Unset by a store that cannot change its durability.
-	Durability *DurabilityReport `protobuf:"bytes,21,opt,name=durability,proto3" json:"durability,omitempty"`
+	SyncedSequence uint64            `protobuf:"varint,82,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
+	Durability     *DurabilityReport `protobuf:"bytes,21,opt,name=durability,proto3" json:"durability,omitempty"`
 	// The copies that wait for an administrator's decision.
 	Kept []*KeptCopy `protobuf:"bytes,63,rep,name=kept,proto3" json:"kept,omitempty"`
 	// As ProcessReport.kernel. It shows which routers share the store's machine.
-	Kernel string `protobuf:"bytes,22,opt,name=kernel,proto3" json:"kernel,omitempty"`
-	// Unset from an older store.
+	Kernel        string        `protobuf:"bytes,22,opt,name=kernel,proto3" json:"kernel,omitempty"`
 	Process       *ProcessUsage `protobuf:"bytes,23,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2779,8 +2776,7 @@ type Orders struct {
 	Stores        []*metapb.Store `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
 	// The placement driver's term. A store ignores instructions of a lower term than it has seen,
 	// because they may be stale.
-	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
-	// An older placement driver leaves it unset.
+	Term      uint64          `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
 	Readiness *StoreReadiness `protobuf:"bytes,75,opt,name=readiness,proto3" json:"readiness,omitempty"`
 	// The cluster's feature level; unset means 1.
 	Level uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
@@ -3698,7 +3694,6 @@ type Discard struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Peer  uint64                 `protobuf:"varint,1,opt,name=peer,proto3" json:"peer,omitempty"`
 	// How far other replicas hold the shard's generation. The store keeps a copy that has applied more.
-	// An older placement driver leaves it unset.
 	HeldIndex     *uint64 `protobuf:"varint,2,opt,name=held_index,json=heldIndex,proto3,oneof" json:"held_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4207,7 +4202,7 @@ type WatchRoutesRequest struct {
 	From  *RouteVersion          `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
 	// The caller is a router that enforces the access policy. It gets an update at least each second.
 	WithAccess bool `protobuf:"varint,75,opt,name=with_access,json=withAccess,proto3" json:"with_access,omitempty"`
-	// Unset by a router that would treat all databases and namespaces as one.
+	// Always set. Only 1.0.0-rc.4 reads it.
 	KnowsNamespaces bool `protobuf:"varint,76,opt,name=knows_namespaces,json=knowsNamespaces,proto3" json:"knows_namespaces,omitempty"`
 	// The newest feature level that the caller supports. Zero means one below 14.
 	NewestLevel   uint32 `protobuf:"varint,77,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
@@ -4287,7 +4282,7 @@ type RouteUpdate struct {
 	Routers []*RouterReport `protobuf:"bytes,7,rep,name=routers,proto3" json:"routers,omitempty"`
 	// See DiscoverResponse.backup_id.
 	BackupId uint64 `protobuf:"varint,8,opt,name=backup_id,json=backupId,proto3" json:"backup_id,omitempty"`
-	// The setting placement.labels, sent with the stores. An older driver leaves it empty.
+	// The setting placement.labels, sent with the stores.
 	FailureDomains []string `protobuf:"bytes,30,rep,name=failure_domains,json=failureDomains,proto3" json:"failure_domains,omitempty"`
 	// For with_access: set in a stream's first update, and after each change.
 	Access *AccessPolicy `protobuf:"bytes,75,opt,name=access,proto3" json:"access,omitempty"`
@@ -4413,12 +4408,11 @@ type RouterReport struct {
 	// The highest feature level that the router supports; unset means 1.
 	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	// Where other routers reach this one, and the hash of the token with which it forwards messages.
-	// An older router without a Redis port leaves the hash empty, and may leave the address empty too.
 	PeerAddr string `protobuf:"bytes,95,opt,name=peer_addr,json=peerAddr,proto3" json:"peer_addr,omitempty"`
 	PeerId   string `protobuf:"bytes,96,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
 	// Only in AttachRouter, after RouterAck.wants_state, and then at least each second.
 	State *RouterState `protobuf:"bytes,97,opt,name=state,proto3" json:"state,omitempty"`
-	// Unset by a router that ignores Quota.storage_bytes.
+	// Always set. Only 1.0.0-rc.4 reads it.
 	KnowsStorageQuotas bool `protobuf:"varint,98,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
 	// Where clients reach etcd's API, and its default namespace. Both are empty if that port is off.
 	EtcdAddr      string `protobuf:"bytes,99,opt,name=etcd_addr,json=etcdAddr,proto3" json:"etcd_addr,omitempty"`
@@ -4553,8 +4547,7 @@ type RouterState struct {
 	// The newest mode that shards have returned to a SetMode through this router.
 	Mode *ObservedMode `protobuf:"bytes,23,opt,name=mode,proto3" json:"mode,omitempty"`
 	// Why the router refuses the access policy and the routes of the placement driver.
-	Refusal string `protobuf:"bytes,24,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	// An older router leaves it unset.
+	Refusal       string           `protobuf:"bytes,24,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	Traffic       *RouterTraffic   `protobuf:"bytes,25,opt,name=traffic,proto3" json:"traffic,omitempty"`
 	LimitRefusals []*LimitRefusals `protobuf:"bytes,26,rep,name=limit_refusals,json=limitRefusals,proto3" json:"limit_refusals,omitempty"`
 	// Empty unless the router's requests keep timing out.
@@ -4990,7 +4983,7 @@ func (x *ObservedMode) GetEpoch() uint64 {
 
 type RouterAck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unset by drivers that would pass each state on to all routers and clients.
+	// Always set. Only 1.0.0-rc.4 reads it.
 	WantsState    bool `protobuf:"varint,1,opt,name=wants_state,json=wantsState,proto3" json:"wants_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5095,17 +5088,16 @@ type ClusterStatusResponse struct {
 	// How many stores have reported since the current leader was elected.
 	StoresReported uint32 `protobuf:"varint,14,opt,name=stores_reported,json=storesReported,proto3" json:"stores_reported,omitempty"`
 	// The current target number of replicas per shard.
-	ReplicasWanted uint32 `protobuf:"varint,15,opt,name=replicas_wanted,json=replicasWanted,proto3" json:"replicas_wanted,omitempty"`
-	// Unset if the placement driver supports level 1 only.
-	Level *LevelStatus `protobuf:"bytes,30,opt,name=level,proto3" json:"level,omitempty"`
+	ReplicasWanted uint32       `protobuf:"varint,15,opt,name=replicas_wanted,json=replicasWanted,proto3" json:"replicas_wanted,omitempty"`
+	Level          *LevelStatus `protobuf:"bytes,30,opt,name=level,proto3" json:"level,omitempty"`
 	// Issues of security. They do not make the cluster unhealthy.
 	Warnings []*Finding `protobuf:"bytes,75,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Temporary restrictions, such as a store that gets no leaders. The cluster stays healthy.
 	Notices []*Finding      `protobuf:"bytes,16,rep,name=notices,proto3" json:"notices,omitempty"`
 	Backups []*BackupStatus `protobuf:"bytes,80,rep,name=backups,proto3" json:"backups,omitempty"`
-	// "read-write", "read-only" or "standby". Empty from an older placement driver.
+	// "read-write", "read-only" or "standby".
 	Mode string `protobuf:"bytes,81,opt,name=mode,proto3" json:"mode,omitempty"`
-	// The processes that have reported lately. Older processes do not report.
+	// The processes that have reported lately.
 	Processes []*ProcessStatus `protobuf:"bytes,90,rep,name=processes,proto3" json:"processes,omitempty"`
 	// Unlike the warnings, this does not depend on --insecure.
 	Authentication Authentication `protobuf:"varint,91,opt,name=authentication,proto3,enum=miruvor.pd.v1.Authentication" json:"authentication,omitempty"`
@@ -5499,7 +5491,6 @@ type StoreStatus struct {
 	Leaders         uint32                 `protobuf:"varint,4,opt,name=leaders,proto3" json:"leaders,omitempty"`
 	LastReportMsAgo uint64                 `protobuf:"varint,5,opt,name=last_report_ms_ago,json=lastReportMsAgo,proto3" json:"last_report_ms_ago,omitempty"`
 	// Its relative share of the replicas: Store.weight, or else what follows from the size of its disk.
-	// Unset by a placement driver that ignores the sizes of disks.
 	Weight        *float64 `protobuf:"fixed64,6,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6168,7 +6159,7 @@ type RecordsCopy struct {
 	Since uint64 `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
 	// By their keys in etcd.
 	Records map[string][]byte `protobuf:"bytes,4,rep,name=records,proto3" json:"records,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The store has since followed a driver of a release that sends no copies.
+	// Only in a copy that an old release has stored: the store has since followed a driver that sent no copies.
 	Abandoned bool `protobuf:"varint,5,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	// Random. It tells the term from one with the same number on a copy of the driver's directory.
 	TermNonce     uint64 `protobuf:"fixed64,6,opt,name=term_nonce,json=termNonce,proto3" json:"term_nonce,omitempty"`

@@ -27,7 +27,6 @@ const (
 type Authentication int32
 
 const (
-	// From an older placement driver.
 	Authentication_AUTHENTICATION_UNSPECIFIED Authentication = 0
 	Authentication_AUTHENTICATION_OFF         Authentication = 1
 	// Clients without credentials act as the user default.
@@ -98,15 +97,14 @@ type ProcessReport struct {
 	CertificateExpiresMs int64 `protobuf:"varint,9,opt,name=certificate_expires_ms,json=certificateExpiresMs,proto3" json:"certificate_expires_ms,omitempty"`
 	// It runs with --tls-require-role.
 	RequiresRole bool `protobuf:"varint,10,opt,name=requires_role,json=requiresRole,proto3" json:"requires_role,omitempty"`
-	// Equal for all processes on one running kernel, also in different containers. Empty from an older process.
+	// Equal for all processes on one running kernel, also in different containers.
 	Kernel string `protobuf:"bytes,11,opt,name=kernel,proto3" json:"kernel,omitempty"`
-	// Unset without TLS, and from an older process.
+	// Unset without TLS.
 	Authorities *Authorities `protobuf:"bytes,12,opt,name=authorities,proto3" json:"authorities,omitempty"`
-	// The kernel says that nothing synchronizes its clock. Unset if the process cannot ask, and from an older process.
+	// The kernel says that nothing synchronizes its clock. Unset if the process cannot ask.
 	ClockUnsynchronized bool `protobuf:"varint,13,opt,name=clock_unsynchronized,json=clockUnsynchronized,proto3" json:"clock_unsynchronized,omitempty"`
-	// Set by a placement driver once it has tested its connections to the others. An older one leaves it unset.
-	DriverLinks *DriverLinks `protobuf:"bytes,20,opt,name=driver_links,json=driverLinks,proto3" json:"driver_links,omitempty"`
-	// Unset from an older process.
+	// Set by a placement driver once it has tested its connections to the others.
+	DriverLinks   *DriverLinks    `protobuf:"bytes,20,opt,name=driver_links,json=driverLinks,proto3" json:"driver_links,omitempty"`
 	Settings      *DaemonSettings `protobuf:"bytes,30,opt,name=settings,proto3" json:"settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -96,7 +96,7 @@ func (Refusal) EnumDescriptor() ([]byte, []int) {
 type DiskRoom int32
 
 const (
-	// The disk has room, or the release does not say.
+	// The disk has room.
 	DiskRoom_DISK_ROOM_UNSPECIFIED DiskRoom = 0
 	// The store's leaders accept no new data.
 	DiskRoom_DISK_ROOM_LOW DiskRoom = 1
@@ -149,7 +149,7 @@ func (DiskRoom) EnumDescriptor() ([]byte, []int) {
 type DiskState int32
 
 const (
-	// The disk works, or the release does not say.
+	// The disk works.
 	DiskState_DISK_STATE_UNSPECIFIED DiskState = 0
 	DiskState_DISK_STATE_SLOW        DiskState = 1
 	DiskState_DISK_STATE_HUNG        DiskState = 2
@@ -211,7 +211,7 @@ type Hello struct {
 	Ancestors []*metapb.BootMark `protobuf:"bytes,7,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
 	// The last sequence number that this boot has synced; unset in a snapshot.
 	SyncedSequence uint64 `protobuf:"varint,8,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
-	// The address that the sender advertises. An older store leaves it unset.
+	// The address that the sender advertises.
 	Addr string `protobuf:"bytes,9,opt,name=addr,proto3" json:"addr,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
 	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
@@ -498,7 +498,7 @@ type Envelope struct {
 	Clock uint64 `protobuf:"varint,11,opt,name=clock,proto3" json:"clock,omitempty"`
 	// With clock: the time on which the sender has seen the stores' clocks agree; zero if it has not.
 	AgreedTime uint64 `protobuf:"varint,34,opt,name=agreed_time,json=agreedTime,proto3" json:"agreed_time,omitempty"`
-	// With nonce: the sender's monotonic clock in ms, plus 1. Unset by an older store.
+	// With nonce: the sender's monotonic clock in ms, plus 1.
 	Stamp uint64 `protobuf:"varint,35,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	// With stamp: the last stamp from the receiver, plus the ms since it arrived. Unset if none has arrived lately.
 	Echo uint64 `protobuf:"varint,36,opt,name=echo,proto3" json:"echo,omitempty"`
