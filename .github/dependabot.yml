@@ -12,7 +12,6 @@ updates:
         exclude-patterns: ["go.etcd.io/*", github.com/yuin/gopher-lua]
     ignore:
       - dependency-name: github.com/linxGnu/grocksdb # it matches the oldest supported RocksDB
-      - dependency-name: github.com/spf13/pflag # see CONTRIBUTING.md
 
   - package-ecosystem: gomod
     directories: ["/tools/deps/*", /tools/lab/chart]
