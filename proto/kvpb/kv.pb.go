@@ -1289,8 +1289,8 @@ type GetResponse struct {
 	Type   ValueType `protobuf:"varint,7,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
 	// For routers: value and length are those of an op's reply.
 	IsReply bool `protobuf:"varint,8,opt,name=is_reply,json=isReply,proto3" json:"is_reply,omitempty"`
-	// For routers, with with_head and outside transactions: the shard's feature level, and the leader's
-	// time since 1970.
+	// For routers, with with_head and outside transactions: the shard's feature level, which only routers of
+	// 1.0.0-rc.4 read, and the leader's time since 1970.
 	Level         uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
 	NowMs         uint64 `protobuf:"varint,10,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8668,7 +8668,7 @@ type FeedPageResponse struct {
 	MarksCommits bool `protobuf:"varint,4,opt,name=marks_commits,json=marksCommits,proto3" json:"marks_commits,omitempty"`
 	// The kept value that was asked for. Empty if the shard no longer has it.
 	Value []byte `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
-	// The store knows filters and cursors, whether or not the request had them.
+	// Always set. Only routers of 1.0.0-rc.4 read it.
 	CanFilter bool `protobuf:"varint,6,opt,name=can_filter,json=canFilter,proto3" json:"can_filter,omitempty"`
 	// The size of all changes that the shard has ever recorded. It shows how fast the history moves behind a filter.
 	RecordedBytes uint64 `protobuf:"varint,7,opt,name=recorded_bytes,json=recordedBytes,proto3" json:"recorded_bytes,omitempty"`

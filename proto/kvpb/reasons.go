@@ -100,8 +100,8 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_CROSS_SHARD, Kind_KIND_REFUSED, codes.InvalidArgument, http.StatusBadRequest, "CROSSSLOT", NoRetry,
-		"The feature level is below 6, and the keys of an atomic batch lie in several shards, or those of a transaction have different tags; nothing was written.",
-		"Give the keys one {tag}, or finish the upgrade: see `miructl cluster level`.",
+		"This release never returns it: atomic batches and transactions can span shards. In an old cluster, their keys needed one shard or one tag.",
+		"Upgrade the cluster, or give the keys one {tag}.",
 	},
 	{
 		Reason_REASON_WRONG_CLUSTER, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusMisdirectedRequest, "ERR", NoRetry,

@@ -417,7 +417,7 @@ type SplitShardRequest struct {
 	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Identifies the retries of one request. Zero: no deduplication.
 	Nonce uint64 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// Accepts SplitShardResponse.consequence. Without it, a split that has one is refused.
+	// Ignored: no split needs a confirmation.
 	Confirmed     bool `protobuf:"varint,4,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -487,7 +487,7 @@ type SplitShardResponse struct {
 	Operator *Operator `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"`
 	// What will happen, one sentence each.
 	Statement []string `protobuf:"bytes,2,rep,name=statement,proto3" json:"statement,omitempty"`
-	// What stops working for applications, and needs a confirmation; empty if nothing does.
+	// Never set.
 	Consequence   string `protobuf:"bytes,3,opt,name=consequence,proto3" json:"consequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

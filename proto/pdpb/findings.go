@@ -18,7 +18,6 @@ const (
 	FindingTxnStuck          = "txn_stuck"          // a transaction has held locks for over 10 s; the entry has the shard that decides it
 	FindingShardTimeAhead    = "shard_time_ahead"   // the time of shards is ahead of the stores' clocks, so their keys do not expire
 	FindingKeysExpiredEarly  = "keys_expired_early" // clocks that were ahead may have ended TTLs early
-	FindingQuotaIgnored      = "quota_ignored"      // a router or placement driver is too old for quotas of storage
 
 	FindingDurabilityChanging = "durability_changing" // a change of raft.log or wal.sync waits for stores
 	FindingLeasesChanging     = "leases_changing"     // a change of reads.lease waits for stores, or must be repeated
