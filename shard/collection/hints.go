@@ -6,8 +6,7 @@ import (
 	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
-// A hint is a flag that saves an op some work. A shard below past.Large ignores it, so the router must get the same
-// result either way.
+// A hint is a flag that saves an op some work. The entries of levels below past.Large ignore it.
 const (
 	// HScanNoValues lets HScan return empty values. HScanMatch allows that for the fields that do not match the pattern
 	// in Args[0].

@@ -3,18 +3,13 @@ package collection
 import "slices"
 
 // NeedsLargeSets reports whether an encoded op stores a field or member of over 64 KiB (C30), or is ZPrune (C31). Such
-// an op needs past.Large.
+// an op needs past.Large. A Load is not examined, because it checks the level itself.
 func NeedsLargeSets(encoded []byte) bool {
 	if code := CodeOf(encoded); !code.Grows() || len(encoded) <= MaxShortName {
 		return code == ZPrune
 	}
 	op, _ := ParseOp(encoded) // The error can be ignored, because a malformed op is refused when it runs.
 	return op.storesLargeName()
-}
-
-// HasLargeName reports whether an encoded [Piece] has a field or member that needs past.Large.
-func HasLargeName(piece []byte) bool {
-	return len(piece) > MaxShortName && (&Op{Code: Load, Args: [][]byte{piece}}).storesLargeName()
 }
 
 func (op *Op) storesLargeName() bool {
@@ -31,13 +26,6 @@ func (op *Op) storedNames() (names [][]byte) {
 	case op.Code == HSet, op.Code == HSetNX:
 		for pair := range slices.Chunk(op.Args, 2) {
 			names = append(names, pair[0])
-		}
-	case op.Code == Load:
-		p, _ := ParsePiece(op.Args[0])
-		for _, e := range p.Elements {
-			if len(e) > 0 && p.Type != List && p.Type != Stream {
-				names = append(names, e[0])
-			}
 		}
 	}
 	return names

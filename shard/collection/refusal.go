@@ -126,7 +126,7 @@ func (r Reply) Err() error {
 	if len(suffix) > 0 {
 		return redislimit.Limit(suffix[1:]).Wrap(&Refusal{Reason(suffix[0]), text})
 	}
-	if text == LoadingText { // as a shard below level.NamedLimits replies
+	if text == LoadingText { // as a shard below past.NamedLimits replies
 		return errLoading
 	}
 	return failed(text)
@@ -140,7 +140,7 @@ func ReasonOf(err error) Reason {
 	return 0
 }
 
-// withoutSuffix returns the reply as a shard below level.NamedLimits gives it.
+// withoutSuffix returns the reply as a shard below past.NamedLimits gives it.
 func (r Reply) withoutSuffix() Reply {
 	if len(r) == 0 || Kind(r[0]) != KindError {
 		return r

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
+	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
 // L15: a shard may store the reply, so all replicas of a level must give the same bytes.
@@ -15,8 +15,8 @@ func TestAnErrorReplyNamesItsLimitOnlyFromLevel14(t *testing.T) {
 		redislimit.Member: {Code: SAdd, Args: [][]byte{huge}},
 		redislimit.Value:  {Code: RPush, Args: [][]byte{huge}},
 	} {
-		older, _ := Run(&op, Stored{Level: level.NamedLimits - 1})
-		newer, _ := Run(&op, Stored{Level: level.NamedLimits})
+		older, _ := Run(&op, Stored{Level: past.NamedLimits - 1})
+		newer, _ := Run(&op, Stored{Level: past.NamedLimits})
 		var plain Builder
 		plain.Error(newer.Reply.Err().Error())
 		if !bytes.Equal(older.Reply, plain.Reply()) || string(newer.Reply) != string(plain.Reply())+"\x02"+string(limit) {

@@ -73,8 +73,6 @@ type Result struct {
 	// Work is the cost of the op: roughly the bytes that it has processed in the tree (see Tree.Work), plus the size
 	// of its reply. It is set even if the op was refused.
 	Work int
-	// LayoutLevel, if set, says that a shard below this level stores other bytes for the op, with the same reply.
-	LayoutLevel level.Level
 	// KeepsVersion says that the op has changed no element and overwritten no node, so the key needs no new version (C36).
 	KeepsVersion bool
 }
@@ -104,8 +102,6 @@ type call struct {
 	seed  uint64
 	reply Builder
 	level level.Level
-	// layoutLevel becomes Result.LayoutLevel.
-	layoutLevel level.Level
 	// keepsVersion is set by an op that changes no element. It becomes Result.KeepsVersion.
 	keepsVersion bool
 	// An op on a string reads a text, and collects its changes as patches. It has a tree only for a bitmap.
@@ -197,10 +193,6 @@ func (c *call) commit(result *Result, keyExists bool) {
 	result.Effect = Created
 	if c.exists {
 		result.Effect = Updated
-	}
-	result.LayoutLevel = c.layoutLevel
-	if c.tree.AddedLongKey() {
-		result.LayoutLevel = max(result.LayoutLevel, past.Large)
 	}
 	if c.keepsVersion {
 		c.tree.Renumber()

@@ -126,7 +126,6 @@ func (z zset) addStale(count, lowest, highest uint64) {
 	at := z.endOfPause()
 	z.counters[pruneAtMs] = min(at, cmp.Or(z.counters[pruneAtMs], at))
 	z.beginBurst()
-	z.layoutLevel = past.Pruning
 }
 
 func (z zset) endOfPause() uint64 {

@@ -3,7 +3,6 @@ package effect
 import (
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/command"
@@ -31,8 +30,6 @@ type OpChange struct {
 	// Work is the op's cost, measured in bytes. It counts towards the limit of the enclosing batch or transaction
 	// (C11).
 	Work int
-	// LayoutLevel is that of [collection.Result].
-	LayoutLevel level.Level
 }
 
 // writeOp executes a write to a collection, and fills in its outcome (C6). The caller has checked the command's
@@ -110,7 +107,7 @@ func changeOf(c *command.Command, result *collection.Result, before *keys.Record
 	change := Change{Key: c.Key, Kind: c.Kind, Deleted: result.Effect == collection.Deleted, KeepsVersion: result.KeepsVersion}
 	change.Op = &OpChange{
 		Encoded: c.Value, Code: collection.CodeOf(c.Value), Created: result.Effect == collection.Created,
-		Reply: result.Reply, Changes: result.Changes, Edit: result.Edit, LayoutLevel: result.LayoutLevel,
+		Reply: result.Reply, Changes: result.Changes, Edit: result.Edit,
 	}
 	if !change.Deleted {
 		change.Record = keys.Record{Value: result.Body, Type: result.Type}

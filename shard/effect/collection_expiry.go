@@ -53,7 +53,7 @@ func (e *Evaluator) lacksOp(c *command.Command, op *collection.Op) bool {
 	if e.Store.Level() < past.Bitmaps && op.Code != collection.Load && op.NeedsBitmaps() {
 		return true
 	}
-	if e.Store.Level() < past.Large && op.Code != collection.Load && collection.NeedsLargeSets(c.Value) {
+	if e.Store.Level() < past.Large && collection.NeedsLargeSets(c.Value) {
 		return true
 	}
 	return e.Store.Level() < past.FieldExpiry && op.Code != collection.Load && collection.ExpiresFields(c.Value)

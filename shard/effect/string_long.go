@@ -9,8 +9,8 @@ import (
 // LongStrings lets a job use a long string like any other (C44). A long string has more than command.MaxValue bytes,
 // and at most collection.MaxLongString. A shard stores it as a bitmap. A job keeps one that it has put as a plain value.
 type LongStrings interface {
-	// AllowLong prepares the job for a long string at this key, and reports whether the cluster supports that.
-	AllowLong(key []byte) (bool, error)
+	// AllowLong prepares the job for a long string.
+	AllowLong() error
 }
 
 // editStepBytes is what one op writes of a long Append or SetRange. It is above command.MaxValue, so the first op
@@ -36,7 +36,7 @@ func (e *Evaluator) assembleBitmap(key []byte, r *keys.Record) (*keys.Record, er
 	if e.LongStrings == nil || collection.BitmapLen(r.Value) > collection.MaxLongString {
 		return r, nil
 	}
-	if allowed, err := e.LongStrings.AllowLong(key); !allowed {
+	if err := e.LongStrings.AllowLong(); err != nil {
 		return r, err
 	}
 	op, _ := collection.ParseOp(collection.WholeString) // it is valid
@@ -76,7 +76,7 @@ func editsLongString(c *command.Command, before *keys.Record) bool {
 
 // editLong executes such an edit in a job, as ops on a bitmap.
 func (e *Evaluator) editLong(c *command.Command, before, stored *keys.Record, out *Outcome) error {
-	if allowed, err := e.LongStrings.AllowLong(c.Key); !allowed {
+	if err := e.LongStrings.AllowLong(); err != nil {
 		out.Refusal = TooLarge
 		return err
 	}

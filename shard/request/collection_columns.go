@@ -49,14 +49,6 @@ func isInternalTxnOp(op *kvpb.TxnOp) bool {
 	return isInternalGet(op.GetGet()) || isInternalWrite(op.GetWrite().GetGeneric())
 }
 
-// HasOps reports whether a batch or a Txn contains an op on a collection, and so needs the feature level
-// past.Collections.
-func HasOps(r *kvpb.Request) bool {
-	hasOp := func(op *kvpb.TxnOp) bool { return len(op.GetGet().GetOp()) > 0 || isOp(op.GetWrite().GetGeneric()) }
-	return slices.ContainsFunc(r.GetTxn().GetThenOps(), hasOp) || slices.ContainsFunc(r.GetTxn().GetElseOps(), hasOp) ||
-		slices.ContainsFunc(r.GetBatchWrite().GetWrites(), func(w *kvpb.Write) bool { return isOp(w.GetGeneric()) })
-}
-
 // addsNoData reports whether a write is a deletion, an op that cannot make a collection grow (C24), or an etcd's command
 // without puts and grants.
 func addsNoData(w write.Call) bool {

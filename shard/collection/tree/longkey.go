@@ -23,9 +23,6 @@ const keyPrefixBytes = 128
 // LimitInlineKeys gives each key that is inserted from now on a node of its own, if it has more than n bytes.
 func (t *Tree) LimitInlineKeys(n int) { t.inlineKeyBytes = n }
 
-// AddedLongKey reports whether LimitInlineKeys has had an effect.
-func (t *Tree) AddedLongKey() bool { return t.addedLongKey }
-
 // Key returns the entry's key. For a long key it has to read a separate node.
 func (e Entry) Key() []byte { return e.tree.keyOf(&e.held) }
 
@@ -44,7 +41,6 @@ func (t *Tree) newElement(key []byte) entry {
 	if t.inlineKeyBytes == 0 || len(key) <= max(t.inlineKeyBytes, keyPrefixBytes) {
 		return entry{key: key}
 	}
-	t.addedLongKey = true
 	return entry{key: key[:keyPrefixBytes], long: &longKey{number: t.newNumber() | valueBit, length: uint64(len(key)), whole: key, created: true}}
 }
 

@@ -71,7 +71,6 @@ type Tree struct {
 	freed, garbage []uint64
 
 	inlineKeyBytes int // zero means no limit
-	addedLongKey   bool
 
 	tracks  bool
 	splices []Splice

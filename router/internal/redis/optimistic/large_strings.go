@@ -6,10 +6,7 @@ import "github.com/miruvor/miruvor/shard/command"
 // as one Put, from which the shard builds the bitmap.
 
 // AllowLong implements effect.LongStrings.
-func (s *records) AllowLong([]byte) (bool, error) {
-	err := s.tx.Enlarge()
-	return err == nil, err
-}
+func (s *records) AllowLong() error { return s.tx.Enlarge() }
 
 // admitLongPut prepares the job for putting a long string, or returns the error that ends the job.
 func (s *records) admitLongPut(key []byte, bytes int) error {

@@ -89,10 +89,8 @@ func (w *World) checkLevel(what string, l level.Level) {
 // commands and its history ID need (L2, L5).
 func (w *World) checkEntry(h command.Header, d command.Decoder) {
 	w.checkLevel("an entry", h.Level)
-	needed := level.First
-	if h.HistoryID != 0 {
-		needed = level.Ancestry
-	}
+	empty, _, _ := command.Decode(command.AppendHeader(nil, command.Header{HistoryID: h.HistoryID})) // A header alone is valid.
+	needed := empty.Level
 	for c := new(command.Command); d.Next(c); {
 		needed = max(needed, c.Level())
 	}
