@@ -15,7 +15,6 @@ type accessFeed struct {
 	router         callingRouter
 	trusted        bool // true if the router may receive password hashes
 	sent           *access.Policy
-	sentShardsAt   level.Level
 	sentDurability *metapb.Durability
 }
 
@@ -37,11 +36,10 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 	} else if policy != f.sent {
 		t.withView(func(v *cluster.View) { v.NoteServedRouter(f.router.id) })
 	}
-	var shardsAt level.Level
 	var durability *metapb.Durability
-	t.withView(func(v *cluster.View) { shardsAt, durability = v.ShardsLevel(), v.Durability().Certain() })
-	if policy != f.sent || shardsAt != f.sentShardsAt || !proto.Equal(durability, f.sentDurability) {
-		f.sent, f.sentShardsAt, f.sentDurability = policy, shardsAt, durability
+	t.withView(func(v *cluster.View) { durability = v.Durability().Certain() })
+	if policy != f.sent || !proto.Equal(durability, f.sentDurability) {
+		f.sent, f.sentDurability = policy, durability
 		update.Access = policy.Record()
 		if !f.trusted {
 			// This router is not trusted with password hashes, so remove the users from its copy of the policy. If
@@ -49,8 +47,8 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 			update.Access = withoutUsers(update.Access)
 		}
 		update.Access = proto.CloneOf(update.Access)
-		update.Access.StoresKeyspaceEvents = true // routers of 1.0.0-rc.4 read it
-		update.Access.ShardsLevel = uint32(shardsAt)
+		update.Access.StoresKeyspaceEvents = true        // routers of 1.0.0-rc.4 read it
+		update.Access.ShardsLevel = uint32(level.Oldest) // no shard serves below it (L22)
 		update.Access.Durability = durability
 	}
 	return update, nil

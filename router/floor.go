@@ -133,8 +133,8 @@ func (f *floor) watchOnce(ctx context.Context, p AccessPlacement, apply func(*pd
 
 // check marks the floor as reached, or returns why it is not.
 //
-// No shard is above the cluster's level, so the policy usually suffices. A low ShardsLevel proves nothing, because it
-// falls while a new driver waits for reports, and stays low while a shard is down.
+// No shard is above the cluster's level, so the policy usually suffices. A low ShardsLevel proves nothing, because a
+// driver of 1.0.0-rc.4 lets it fall while it waits for reports, or while a shard is down.
 func (f *floor) check(ctx context.Context, policy *pdpb.AccessPolicy) error {
 	if level.Of(policy.GetShardsLevel()) < level.Oldest {
 		status, err := f.driver.ClusterStatus(ctx)

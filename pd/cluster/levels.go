@@ -15,11 +15,8 @@ import (
 
 // levels holds the state for deciding when to raise the cluster's feature level (L8).
 type levels struct {
-	stored   level.Level // the cluster's feature level, as saved in etcd
-	reported level.Level // the highest level that any replica has reported
-	// ofShards caches the lowest shardLevel, which every router's stream asks for after each change of a route. It is
-	// zero after a change of a record, or of a replica's level or generation.
-	ofShards   level.Level
+	stored     level.Level // the cluster's feature level, as saved in etcd
+	reported   level.Level // the highest level that any replica has reported
 	raiseAfter time.Duration
 	drivers    []Process
 	// absentDrivers names the members of the embedded etcd whose placement drivers do not run.
@@ -175,18 +172,6 @@ func (v *View) levelStatus(now time.Time) *pdpb.LevelStatus {
 		}
 	}
 	return status
-}
-
-// ShardsLevel returns the highest feature level that every shard is known to have reached. It falls while a shard has
-// not reported, and routers then do without the newest requests (C33).
-func (v *View) ShardsLevel() level.Level {
-	if v.levels.ofShards == 0 {
-		v.levels.ofShards = level.Newest
-		for _, sh := range v.shards {
-			v.levels.ofShards = min(v.levels.ofShards, v.shardLevel(sh))
-		}
-	}
-	return min(v.Level(), v.levels.ofShards)
 }
 
 // shardLevel returns the highest feature level that any replica of the shard's current generation has reached.

@@ -171,29 +171,3 @@ func TestANewClusterStartsAtTheLevelOfItsOldestStore(t *testing.T) {
 		t.Errorf("formation at the newest level: %v", f)
 	}
 }
-
-func TestRoutersLearnALevelOnceEveryShardHasIt(t *testing.T) {
-	w := formed(t)
-	w.SetLevel(level.Newest)
-	for _, r := range []*pdpb.ReplicaReport{running(1, 1, 1, 5), running(2, 1, 1, 5)} {
-		w.wants(w.ShardsLevel(), level.Oldest)
-		r.Level = uint32(level.Newest)
-		w.report(1, false, r)
-	}
-	w.wants(w.ShardsLevel(), level.Newest)
-	w.report(1, true)
-	w.wants(w.ShardsLevel(), level.Oldest)
-}
-
-// The test changes a report in place, which only a visit of the shards would show.
-func TestAChangeOfLeaderDoesNotMakeRoutersAskEveryShardForItsLevel(t *testing.T) {
-	w := formed(t)
-	w.SetLevel(level.Newest)
-	reports := []*pdpb.ReplicaReport{running(1, 1, 1, 5), running(2, 1, 1, 5)}
-	reports[0].Level, reports[1].Level = uint32(level.Newest), uint32(level.Newest)
-	w.report(1, false, reports...)
-	w.wants(w.ShardsLevel(), level.Newest)
-	reports[0].Level = 0
-	w.report(2, false, running(2, 2, 2, 6))
-	w.wants(w.ShardsLevel(), level.Newest)
-}

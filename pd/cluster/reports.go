@@ -96,9 +96,6 @@ func (v *View) ApplyReport(from Session, report *pdpb.StoreReport, now time.Time
 		s.hasFullReport, s.absent = true, false
 		s.replicas = make(map[ident.ShardID]*pdpb.ReplicaReport)
 	}
-	if report.Full || len(report.Discarded) > 0 {
-		v.levels.ofShards = 0
-	}
 	for _, id := range report.Discarded {
 		delete(s.replicas, ident.ShardID(id))
 	}
@@ -112,9 +109,6 @@ func (v *View) ApplyReport(from Session, report *pdpb.StoreReport, now time.Time
 }
 
 func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Time) {
-	if was.GetLevel() != r.Level || was.GetEpoch().GetGeneration() != r.GetEpoch().GetGeneration() {
-		v.levels.ofShards = 0
-	}
 	v.noteEnd(r.End)
 	s.noteRebuild(was, r, now)
 	sh := v.shards[ident.ShardID(r.Shard)]

@@ -252,7 +252,6 @@ func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 	}
 	s.record, s.version = record, version
 	if s.wasRemoved() {
-		v.levels.ofShards = 0
 		clear(s.replicas) // Forget the store's replicas here, because a removed store sends no more reports.
 	}
 	v.storesVersion = max(v.storesVersion, version)
@@ -294,7 +293,7 @@ func (v *View) ApplyShard(record *metapb.Shard, now time.Time) {
 	}
 	sh.record, sh.updatedAt = record, now
 	v.file(sh, was, now)
-	v.byRange, v.levels.ofShards = nil, 0
+	v.byRange = nil
 	for _, host := range record.Stores {
 		if s := v.stores[ident.StoreID(host)]; s != nil && record.Serves() {
 			s.hosts[id] = sh
