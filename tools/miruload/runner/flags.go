@@ -12,10 +12,6 @@ import (
 // Flags holds the command-line flags of a study. It also holds the functions that validate the flags after parsing.
 type Flags struct {
 	*pflag.FlagSet
-	// ZeroMeansDefault lets the user pass 0 to get a flag's default. It applies to the flags declared with the
-	// function Number. It exists only for backward compatibility of the commands "big", "failover", "scan" and
-	// "sweep". New commands should leave it false.
-	ZeroMeansDefault bool
 
 	runner *Runner
 	checks []func() error
@@ -39,12 +35,7 @@ func Number[T number](f *Flags, p *T, name string, byDefault T, usage string) *L
 		f.DurationVar(p, name, time.Duration(byDefault), usage)
 	}
 	limits := &Limits[T]{least: 1}
-	f.checks = append(f.checks, func() error {
-		if *p == 0 && f.ZeroMeansDefault {
-			*p = byDefault
-		}
-		return limits.check(name, *p)
-	})
+	f.checks = append(f.checks, func() error { return limits.check(name, *p) })
 	return limits
 }
 

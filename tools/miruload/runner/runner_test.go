@@ -72,7 +72,7 @@ func TestFlagsAreCheckedAgainstTheirDeclaration(t *testing.T) {
 	for args, want := range map[string]string{
 		"":              "3 rounds",
 		"--rounds=5":    "5 rounds",
-		"--rounds=0":    "3 rounds",
+		"--rounds=0":    "--rounds is 0: give a value from 1 to 5",
 		"--rounds=6":    "--rounds is 6: give a value from 1 to 5",
 		"--window=1ms":  "--window is 1ms: give at least 1s",
 		"--callers=4,0": "--callers is 0: it must be positive",
@@ -81,7 +81,6 @@ func TestFlagsAreCheckedAgainstTheirDeclaration(t *testing.T) {
 		r, set := &Runner{}, pflag.NewFlagSet("study", pflag.ContinueOnError)
 		validate := Study{
 			Flags: func(f *Flags) {
-				f.ZeroMeansDefault = true
 				Number(f, &r.Rounds, "rounds", 3, "").AtMost(5)
 				Number(f, &r.Window, "window", time.Minute, "").AtLeast(time.Second)
 				Numbers(f, new([]int), "callers", []int{1}, "")

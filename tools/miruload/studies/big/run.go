@@ -27,7 +27,6 @@ func Study(base *runner.Runner) runner.Study {
 10,000,000 keys take about 6 GB there), loads keys, kills and restarts all
 stores, reads at random and scans. The report shows memory and disk over time.`,
 		Flags: func(f *runner.Flags) {
-			f.ZeroMeansDefault = true
 			runner.Number(f, &r.Keys, "keys", 10_000_000, "keys to load")
 			runner.Number(f, &r.KeyBytes, "key-size", defaultKeyBytes, "`bytes` of a key")
 			runner.Number(f, &r.ValueBytes, "value-size", defaultValueBytes, "`bytes` of a value")

@@ -38,7 +38,6 @@ func Study(base *runner.Runner) runner.Study {
 leads most shards (or stops it gracefully, with --planned) and restarts it. The
 report shows how long each of its shards was unavailable.`,
 		Flags: func(f *runner.Flags) {
-			f.ZeroMeansDefault = true
 			runner.Number(f, &r.Kills, "rounds", 100, "number of failovers").AtMost(maxKills)
 			f.BoolVar(&r.Planned, "planned", false, "stop the store gracefully instead of killing it")
 			runner.Number(f, &r.Callers, "callers", defaultCallers, "number of background writers").AtMost(maxCallers)

@@ -41,7 +41,6 @@ func Study(base *runner.Runner) runner.Study {
 HTTP and the Redis protocol while it looks at the router's memory. Exit code 6 if
 that grows by more than --most-growth.`,
 		Flags: func(f *runner.Flags) {
-			f.ZeroMeansDefault = true
 			runner.Number(f, &r.Keys, "keys", 5_000_000, "keys to load")
 			runner.Number(f, &r.KeyBytes, "key-size", 16, "`bytes` of a key")
 			runner.Number(f, &r.ValueBytes, "value-size", 32, "`bytes` of a value")

@@ -40,7 +40,6 @@ func Study(r *runner.Runner) runner.Study {
 callers, 1 to 256 shards, values of 16 B to 64 KiB, and 10,000 to 1,000,000
 keys, one of these at a time.`,
 		Flags: func(f *runner.Flags) {
-			f.ZeroMeansDefault = true
 			f.Only("vary only these", names)
 			runner.Numbers(f, &s.Points, "points", nil, "measure at these `numbers` instead; --only must name one thing")
 			f.StringSliceVar(&s.Mixes, "mixes", defaultMixes, "`workloads` at each point: put, get, ycsb-a to ycsb-f")
