@@ -8664,7 +8664,7 @@ type FeedPageResponse struct {
 	// No change up to here is left out, unless the request has excluded it.
 	Reached *FeedPosition `protobuf:"bytes,2,opt,name=reached,proto3" json:"reached,omitempty"`
 	Hint    uint64        `protobuf:"varint,3,opt,name=hint,proto3" json:"hint,omitempty"`
-	// With the present position: the shard marks the commits of all later changes.
+	// With the present position: the shard marks the commits of all later changes. Only 1.0.0-rc.4 reads it.
 	MarksCommits bool `protobuf:"varint,4,opt,name=marks_commits,json=marksCommits,proto3" json:"marks_commits,omitempty"`
 	// The kept value that was asked for. Empty if the shard no longer has it.
 	Value []byte `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`

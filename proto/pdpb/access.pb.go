@@ -210,7 +210,7 @@ type AccessPolicy struct {
 	KeyspaceEvents *string `protobuf:"bytes,55,opt,name=keyspace_events,json=keyspaceEvents,proto3,oneof" json:"keyspace_events,omitempty"`
 	// Set in each RouteUpdate, and never stored. Only routers of 1.0.0-rc.4 read it.
 	StoresKeyspaceEvents bool `protobuf:"varint,56,opt,name=stores_keyspace_events,json=storesKeyspaceEvents,proto3" json:"stores_keyspace_events,omitempty"`
-	// Only in a RouteUpdate: a feature level that every shard has reached.
+	// Only in a RouteUpdate: no shard serves below this feature level.
 	ShardsLevel uint32 `protobuf:"varint,57,opt,name=shards_level,json=shardsLevel,proto3" json:"shards_level,omitempty"`
 	// Only in a RouteUpdate: what every store is certain to provide.
 	Durability    *metapb.Durability `protobuf:"bytes,31,opt,name=durability,proto3" json:"durability,omitempty"`

@@ -103,8 +103,7 @@ const (
 	// little-endian order. name identifies the claim; a duration of zero ends it.
 	// Before those hashes, the payload has as many fingerprints of keys as cursor says, of 8 bytes each.
 	Verb_VERB_CLAIM_TURN Verb = 11
-	// Offers the sender's copy of notify-keyspace-events in payload, and returns the receiver's in
-	// names. Both keep the newer one. It has no kind.
+	// Only routers of 1.0.0-rc.4 send it. It has no kind.
 	Verb_VERB_SHARE_EVENT_SETTING Verb = 12
 	// Counts 1, and returns in names the key at which a cursor of a namespace stands, if it is known.
 	Verb_VERB_GET_CURSOR Verb = 55

@@ -6,7 +6,6 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // ToTxn wraps the message of a get or a single-key write as an operation of a transaction.
@@ -122,19 +121,6 @@ func checkParts(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
 		return d
 	}
 	return checkEach("else", r.ElseOps, checkTxnOp)
-}
-
-// CheckOneHash refuses a transaction unless all its keys have the same hash, as keys with the same {tag} do (T2).
-func CheckOneHash(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
-	first := TxnKey(r)
-	hash := partition.Of(first)
-	for key := range TxnKeys(r) {
-		if partition.Of(key) != hash {
-			return kvpb.Detail(kvpb.Reason_REASON_CROSS_SHARD,
-				"the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}", first, key)
-		}
-	}
-	return nil
 }
 
 func countParts(r *kvpb.TxnRequest) int {

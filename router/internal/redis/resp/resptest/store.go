@@ -136,7 +136,7 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 		_, d = write.CheckRedisTxn(r.GetLargeTxn().Txn)
 		d = cmp.Or(d, write.CheckWidePart(r.GetLargeTxn().Txn))
 	case r.GetTxn() != nil:
-		d = cmp.Or(request.CheckOwn(r), write.CheckOneHash(r.GetTxn()))
+		d = cmp.Or(request.CheckOwn(r), checkOneHash(r.GetTxn()))
 	default:
 		d = request.CheckOwn(r)
 	}
@@ -318,4 +318,15 @@ func WithSessions() Intercepted {
 		r.Session = &kvpb.Session{Client: 1, Sequence: s.sequence, AnsweredBelow: s.sequence, FirstSentMs: uint64(time.Now().UnixMilli())}
 		return s.Do(r)
 	})
+}
+
+// checkOneHash refuses a transaction whose keys could lie in several shards. A router must send that as a LargeTxn (T2).
+func checkOneHash(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
+	first := write.TxnKey(r)
+	for key := range write.TxnKeys(r) {
+		if partition.Of(key) != partition.Of(first) {
+			return kvpb.Detail(kvpb.Reason_REASON_CROSS_SHARD, "the keys %.64q and %.64q have different hashes", first, key)
+		}
+	}
+	return nil
 }
