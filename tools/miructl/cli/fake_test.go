@@ -22,6 +22,7 @@ import (
 type fakePD struct {
 	pdpb.UnimplementedPDServer
 	pdpb.UnimplementedDiscoveryServer
+	pdpb.UnimplementedAccessServer
 
 	addr   string
 	status *pdpb.ClusterStatusResponse
@@ -69,6 +70,10 @@ func (f *fakePD) ListShards(_ context.Context, r *pdpb.ListShardsRequest) (*pdpb
 	return answer, f.fails
 }
 
+func (f *fakePD) ListNamespaces(context.Context, *pdpb.ListNamespacesRequest) (*pdpb.ListNamespacesResponse, error) {
+	return &pdpb.ListNamespacesResponse{}, f.fails
+}
+
 func (f *fakePD) RecoverShard(_ context.Context, r *pdpb.RecoverShardRequest) (*pdpb.RecoverShardResponse, error) {
 	f.words = append(f.words, r)
 	answer := proto.CloneOf(f.recovery)
@@ -87,6 +92,7 @@ func (f *fakePD) start(t *testing.T) *fakePD {
 	server := grpc.NewServer()
 	pdpb.RegisterPDServer(server, f)
 	pdpb.RegisterDiscoveryServer(server, f)
+	pdpb.RegisterAccessServer(server, f)
 	pdpb.RegisterPlacementServer(server, &f.placement)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
