@@ -12,7 +12,6 @@ var mayReadErrors = map[string]string{
 
 	"kvnode/rocks":                   "RocksDB's errors",
 	"pd/meta/etcd":                   "etcd's log",
-	"pd/client/takeover.go":          "older releases",
 	"router/client/endpoint.go":      "gRPC's errors",
 	"tools/miructl/importer":         "Redis's errors",
 	"tools/miructl/report/causes.go": "the errors of gRPC, TLS and older releases",

@@ -41,10 +41,7 @@ const (
 const FullKeys = "full"
 
 // Service is an alias of the gRPC service KV. Clients use it when they select a namespace or database in a call's
-// metadata.
-//
-// Routers of release 0.4 ignore that metadata, and would run the call in the root namespace. They do not know the
-// alias, so they refuse the call instead.
+// metadata. A server that would ignore the metadata does not know the alias, and so refuses the call.
 const Service = "miruvor.kv.v1.PlainKV"
 
 const kvPath, plainPath = "/miruvor.kv.v1.KV/", "/" + Service + "/"

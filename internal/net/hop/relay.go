@@ -17,8 +17,6 @@ import (
 //
 // After its TLS handshake with the relay, the caller sends 24 bytes: relayHeader, the cluster ID and the target's
 // store ID. The relay connects to the target and answers with relayHeader. On failure it closes the connection.
-//
-// A store of release 0.2 cannot relay. It treats the 24 bytes as invalid HTTP/2, and closes the connection.
 const (
 	// relayHeader starts a relay request. It is as long as DRPC's header, because a server reads that many bytes to
 	// tell the protocols apart.
@@ -34,7 +32,7 @@ type Relay struct {
 	Target  ident.StoreID // the store that the caller wants to reach through the relay
 }
 
-var errNotRelayed = errors.New("it does not reach the target, relays too many connections, or is of an older release")
+var errNotRelayed = errors.New("it does not reach the target, or relays too many connections")
 
 // dialRelay connects to the target store through the relaying store. The context must have a deadline.
 func (c Caller) dialRelay(ctx context.Context) (net.Conn, error) {

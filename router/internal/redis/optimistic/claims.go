@@ -71,7 +71,7 @@ func fingerprintsOver(key []byte) []Fingerprint {
 
 // scopesOf names the groups of keys that a wide job can claim and that include a key, narrowest first: those of its
 // namespace with its {tag}, those of its database with its first word, and its namespace. A namespace of one shard is
-// only claimed whole, because older routers know no other scope.
+// only claimed whole, and all routers must agree on that.
 func scopesOf(key []byte) (scopes [][]byte) {
 	namespace, _, _ := keyspace.CutNamespace(key)
 	if keyspace.InOneShard(key) {

@@ -25,9 +25,8 @@ type foreignDriver struct {
 	// share is the probability that a store's new heartbeat stream reaches the wrong cluster's driver. At 1, the
 	// stores never reach their own drivers.
 	share float64
-	// older simulates a driver of an earlier release. When such a driver refuses a store, its error does not say
-	// which cluster the driver belongs to.
-	older bool
+	// nameless makes the driver refuse a store without saying which cluster it belongs to.
+	nameless bool
 }
 
 // planForeign makes the stores meet a placement driver of another cluster, in some runs. That driver starts and stops
@@ -50,7 +49,7 @@ func (p *pd) planForeign() {
 func (p *pd) startForeign() {
 	w := p.world
 	settings := &pdpb.ClusterSettings{ReplicationFactor: uint32(w.shape.replicas)}
-	f := &foreignDriver{view: cluster.New(foreignCluster, settings, 1, w.wallTime()), share: pick(w, 0.5, 1), older: w.odds(0.5)}
+	f := &foreignDriver{view: cluster.New(foreignCluster, settings, 1, w.wallTime()), share: pick(w, 0.5, 1), nameless: w.odds(0.5)}
 	empty := w.odds(0.5)
 	if !empty {
 		for _, r := range p.registry {
@@ -59,7 +58,7 @@ func (p *pd) startForeign() {
 		f.view.SetBootstrapped()
 	}
 	p.foreign = f
-	w.tracef("a foreign placement driver starts: empty %v, older %v, share %v", empty, f.older, f.share)
+	w.tracef("a foreign placement driver starts: empty %v, nameless %v, share %v", empty, f.nameless, f.share)
 	for _, n := range w.nodes {
 		if n.stream != nil {
 			n.stream.disconnect()
@@ -81,7 +80,7 @@ func (p *pd) reachesForeign(n *node) bool {
 		return true
 	}
 	refusal := status.Error(codes.FailedPrecondition, err.Error())
-	if !f.older {
+	if !f.nameless {
 		refusal = (&pdclient.ForeignError{Driver: foreignCluster, Caller: clusterID}).Refusal()
 	}
 	caller := pdclient.Caller{Cluster: ident.ClusterID(n.local.Identity.Cluster), Member: n.id.String()}
