@@ -110,7 +110,9 @@ func TestBelowTheFloorAPowerCutLosesNothing(t *testing.T) {
 				}
 				o := planOlder(planWithLog(t, 4, "disk"))
 				power := o.mountOneDisk()
-				want := o.startStored(stored)
+				want := o.installStored(stored)
+				output(t, "find", filepath.Dir(o.pd.dataDir), "-exec", "sync", "{}", "+") // tar syncs nothing
+				o.startAgain()
 				parent, load := o.shardList()[0].ID, o.beginTransfers()
 				load.awaitMore(100)
 				moment(o, load)

@@ -33,6 +33,10 @@ func forStoredBelowFloor(t *testing.T, test func(c *cluster, want contents)) {
 func TestEndToEndStoredDataRisesWithoutOneStore(t *testing.T) {
 	forStoredBelowFloor(t, func(c *cluster, want contents) {
 		lost := c.stores[2]
+		// Unpacked logs are copies (R31a). Without them, two stores could not know what the third has acknowledged.
+		for _, s := range c.stores {
+			s.spec.Args = append(s.spec.Args, useCopiedLog)
+		}
 		startEach(slices.DeleteFunc(c.all(), func(p *process) bool { return p == lost }))
 		eventuallyReady(c.t, 2*time.Minute, "the router", c.router.ready)
 		c.awaitLevel(level.Oldest)

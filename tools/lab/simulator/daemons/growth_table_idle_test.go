@@ -33,7 +33,8 @@ func idleMessages() []row {
 func idleTasks() []row {
 	return []row{
 		{
-			of: `pd.Server.Run pd.Server.follow pd.Server.lead pd.Server.leadOnce pd.Server.recordEvents pd.Server.reportToLeader pd.Server.useEtcd`,
+			of: `pd.Server.Run pd.Server.follow pd.Server.lead pd.Server.leadOnce pd.Server.recordEvents pd.Server.reportToLeader pd.Server.useEtcd
+				pd.Server.watchOlderDrivers`,
 		},
 		{
 			of: `router.Router.Run router.Router.attach router.Router.followSuspensions router.Router.measureQuotas router.redis.Serve
@@ -97,7 +98,7 @@ var otherTickers = []row{
 	{of: `sentinel.Server.followRouters`, why: "It runs once in a router with a Sentinel port, and reads the list of routers."},
 	{
 		of: `transport.receiver.Snapshot kv.Service.renewUntil dispatch.background.awaitIdle rocks.family.compactWithinRoom
-			etcd.Config.add etcd.Config.awaitListing optimistic.Runner.keepFreeze`,
+			etcd.Config.add etcd.Config.awaitListing etcd.Server.unstall optimistic.Runner.keepFreeze pd.Server.awaitFloor`,
 		why: "They end with one operation.",
 	},
 }

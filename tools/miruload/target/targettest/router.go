@@ -105,7 +105,7 @@ func (r *Router) BatchWrite(_ context.Context, q *kvpb.BatchWriteRequest) (*kvpb
 func (r *Router) Scan(q *kvpb.ScanRequest, to grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !q.WithTypes {
+	if !q.WithTypes && !q.KeysOnly {
 		return kvpb.Error(write.WrongType())
 	}
 	page := &kvpb.ScanResponse{}
