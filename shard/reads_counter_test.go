@@ -15,7 +15,7 @@ func countOf(n uint64) []byte { return binary.LittleEndian.AppendUint64(nil, n) 
 func TestAContextThatWasNeverSentConfirmsNoRead(t *testing.T) {
 	for name, context := range map[string][]byte{
 		"short":               {1},
-		"of etcd-raft 3.6":    append(countOf(uint64(replicaID(1, 1))), countOf(1)...),
+		"of etcd-raft 3.6":    append(countOf(replicaID(1, 1)), countOf(1)...),
 		"a longer first one":  append(countOf(1), 0),
 		"of a future round":   countOf(2),
 		"the highest of them": countOf(1<<64 - 1),

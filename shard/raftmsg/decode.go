@@ -57,7 +57,7 @@ func (m *Message) Unmarshal(from []byte) error {
 	return r.err
 }
 
-func count(from []byte, field protowire.Number) (n int) {
+func count(from []byte, field int32) (n int) {
 	r := reader{rest: from}
 	for r.next() {
 		if r.field == field {
@@ -172,7 +172,7 @@ type reader struct {
 	err  error
 
 	// These describe the current field.
-	field   protowire.Number
+	field   int32
 	kind    protowire.Type
 	varint  uint64
 	content []byte
@@ -183,12 +183,12 @@ func (r *reader) next() bool {
 	if len(r.rest) == 0 || r.err != nil {
 		return false
 	}
-	var n int
-	r.field, r.kind, n = protowire.ConsumeTag(r.rest)
+	field, kind, n := protowire.ConsumeTag(r.rest)
 	if n < 0 {
 		r.err = protowire.ParseError(n)
 		return false
 	}
+	r.field, r.kind = int32(field), kind
 	r.rest, r.varint, r.content = r.rest[n:], 0, nil
 	switch r.kind {
 	case protowire.VarintType:
@@ -196,13 +196,13 @@ func (r *reader) next() bool {
 	case protowire.BytesType:
 		r.content, n = protowire.ConsumeBytes(r.rest)
 	default:
-		n = protowire.ConsumeFieldValue(r.field, r.kind, r.rest)
+		n = protowire.ConsumeFieldValue(field, kind, r.rest)
 	}
 	if n < 0 {
 		r.err = protowire.ParseError(n)
 		return false
 	}
-	if !r.field.IsValid() {
+	if !field.IsValid() {
 		r.err = fmt.Errorf("field number %d", r.field)
 		return false
 	}
