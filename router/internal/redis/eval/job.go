@@ -132,6 +132,9 @@ func (j *Job) Request() commands.KeyRequest {
 	return req
 }
 
+// IsOneCommand reports whether the job runs a command that was sent outside MULTI and scripts.
+func (j *Job) IsOneCommand() bool { return !j.isExec && j.script == nil }
+
 // DeclaresKeys reports whether the job's commands have named any key in advance.
 func (j *Job) DeclaresKeys() bool { return len(j.keys) > 0 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -138,8 +139,11 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 	// delete only some keys and report success. The transaction's own key limit does not prevent that, because it is
 	// higher.
 	if len(keys) > optimistic.MaxKeys {
-		l.err = script.Exceeded(redislimit.Commit, "ERR '%s' would delete more than %d keys; nothing was written: "+
-			"send it outside MULTI and scripts, at feature level %d or above", l.name, optimistic.MaxKeys, level.Flushes)
+		limit, remedy := redislimit.Commit, "send it outside MULTI and scripts"
+		if l.job.IsOneCommand() { // see flushAsJob
+			limit, remedy = redislimit.Level, fmt.Sprintf("that needs feature level %d: %s", level.Flushes, level.Remedy)
+		}
+		l.err = script.Exceeded(limit, "ERR '%s' would delete more than %d keys; nothing was written: %s", l.name, optimistic.MaxKeys, remedy)
 		return l.err
 	}
 	l.err = l.job.Tx().Prefetch(keys)
