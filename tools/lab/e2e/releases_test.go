@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // upgradeOrders lists every order of a placement driver (p), a router (r) and
@@ -113,7 +115,8 @@ func TestTwoReleasesOnDataOfTheFirstRelease(t *testing.T) {
 		p.expectRemedy(u.newBin)
 		u.startFrom(u.oldBin, p)
 	}
-	u.raiseFeatureLevel()
+	eventually(t, time.Minute, "the old release to raise the level", func() error { return u.queryJSON(new(any), "cluster", "level", "raise") })
+	u.awaitLevel(level.Oldest)
 	u.load = u.beginVerifiedLoad()
 	for _, release := range []string{u.newBin, u.oldBin, u.newBin} {
 		for _, p := range u.all() {
