@@ -66,9 +66,11 @@ func TestTwoReleasesOfPlacementDrivers(t *testing.T) {
 		}
 		if release == u.newBin {
 			u.ctl("config", "set", "store.down-after", "47m")
+			u.ctl("config", "set", "level.raise-after", "off")
 		}
 	}
 	expectText(t, u.oldCtl("config", "get", "store.down-after"), "47m")
+	expectText(t, u.oldCtl("config", "get", "level.raise-after"), "off")
 	u.finish()
 }
 
@@ -304,7 +306,7 @@ func (u *upgrade) useOldTools() {
 	u.t.Helper()
 	for _, command := range []string{
 		"store ls", "store get 1", "shard ls", "shard get 1", "op ls", "op history", "scheduler ls", "scheduler why store 1",
-		"config get", "config set store.down-after 47m", "kv del by-old-miructl",
+		"config get", "config set store.down-after 47m", "kv del by-old-miructl", "role add old-role", "user add old-user --role old-role --no-password",
 	} {
 		u.oldCtl(strings.Fields(command)...)
 	}
