@@ -177,6 +177,20 @@ func TestALargeScanKeepsItsStateForASlowReader(t *testing.T) {
 	})
 }
 
+func TestAScanThatHasSentNothingTakesAnotherSnapshot(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := openWithRecords(t, manyRecords)
+		var lost atomic.Bool
+		h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_CUT_LOST, "restarted")), r.GetPinPage() != nil && !lost.Swap(true)
+		})
+		records, err := h.Scan(t, &kvpb.ScanRequest{})
+		if taken := h.Metric(t, snapshotsTaken); len(records) != manyRecords || err != nil || taken != 2 {
+			t.Errorf("%d records from %v snapshots: %v", len(records), taken, err)
+		}
+	})
+}
+
 func TestTheErrorOfAScanWithoutAStateNamesTheLooseKind(t *testing.T) {
 	for reason, refuses := range map[kvpb.Reason]func(*kvpb.Request) bool{
 		kvpb.Reason_REASON_CUT_LOST:       func(r *kvpb.Request) bool { return string(r.GetPinPage().GetPage().GetStart()) > "k1" },

@@ -14,6 +14,8 @@ const (
 	renewSnapshotsEvery = 3 * time.Second
 	// retryStateEvery is how often a scan asks for a snapshot while the stores have no room for it.
 	retryStateEvery = 200 * time.Millisecond
+	// maxStateAttempts is how many snapshots a scan may lose before its first response.
+	maxStateAttempts = 3
 )
 
 // LongSendTimeout replaces the listener's timeout for a scan that cannot resume later: that of a cut, of a snapshot, or of

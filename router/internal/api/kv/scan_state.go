@@ -49,12 +49,27 @@ func (s *stateScan) run(state []byte) error {
 		case err != nil:
 			return err
 		case small == nil:
-			return s.begin()
+			return s.beginUntilSent()
 		case len(small.Records) == 0:
 			return nil
 		}
 		return s.send(small, nil)
 	})
+}
+
+// beginUntilSent takes another snapshot if one is lost before the client has seen anything of it. So a scan that fits
+// into one response outlives the restart of a store.
+func (s *stateScan) beginUntilSent() error {
+	send, sent := s.send, false
+	s.send = func(m *kvpb.ScanResponse, mayWait func(time.Duration) bool) error {
+		sent = true
+		return send(m, mayWait)
+	}
+	for attempt := 1; ; attempt++ {
+		if err := s.begin(); sent || attempt == maxStateAttempts || kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_CUT_LOST {
+			return err
+		}
+	}
 }
 
 func (s *stateScan) begin() error {
