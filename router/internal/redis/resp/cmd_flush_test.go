@@ -56,7 +56,8 @@ func TestAFlushInAScriptDeletesAllKeysOrNone(t *testing.T) {
 	if got := c.Do("eval", "for i = 1, ARGV[1] do redis.call('set', i, '') end return 1", "0", strconv.Itoa(keys)); !strings.HasPrefix(got, ":1") {
 		t.Fatal(got)
 	}
-	if got := c.Do("eval", "return redis.call('flushdb')", "0"); !strings.Contains(got, "more than 16384 keys; nothing was written: send it outside") || len(m.Keys()) != keys {
+	const refusal = "more than 16384 keys; nothing was written: send it outside"
+	if got := c.Do("eval", "return redis.call('flushdb')", "0"); !strings.Contains(got, refusal) || len(m.Keys()) != keys {
 		t.Errorf("%s, and %d keys are left", got, len(m.Keys()))
 	}
 }
