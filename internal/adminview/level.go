@@ -34,6 +34,7 @@ type Features struct {
 // features has each level above the floor. docs/internals/levels.md has the details.
 var features = []Features{
 	{level.Flushes, "FLUSHDB and FLUSHALL of more than 16,384 keys"},
+	{level.MajoritySync, "no loss of acknowledged writes when the power fails and a disk is lost, with raft.log=memory and wal.sync=always"},
 }
 
 // LevelOf extracts the cluster's feature level, and what prevents raising it, from the placement driver's status

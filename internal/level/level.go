@@ -18,12 +18,14 @@ const (
 
 	// Flushes lets one transaction delete ranges of any size.
 	Flushes Level = 16
+	// MajoritySync lets a shard record in its log that only writes which a majority has synced are acknowledged.
+	MajoritySync Level = 16
 
 	// Oldest is the floor: the lowest level at which this build serves. It applies the entries of all lower levels, and
 	// raises a cluster to the floor before it serves anything.
 	Oldest Level = 15
 	// Newest is the highest level that this build reads and writes.
-	Newest = Flushes
+	Newest = MajoritySync
 )
 
 // Remedy ends the refusal of a request that needs a higher level. It holds whether or not something blocks the raise.

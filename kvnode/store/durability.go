@@ -157,6 +157,13 @@ func (d *Durability) Leases() (honoured, used bool) { return d.leases.Get() }
 
 func (d *Durability) syncsAlways() bool { return d.rules.Load().sync == SyncAlways }
 
+// wantsMajority reports whether this store's plan promises that a majority has synced each acknowledged write (R96).
+// While the store switches plans, it is true if either of them does.
+func (d *Durability) wantsMajority() bool {
+	r := d.rules.Load()
+	return r.sync == SyncAlways && !r.allLogsOnDisk
+}
+
 func (d *Durability) raftLog() metapb.RaftLog {
 	if d.store.config.Segments.Disk() {
 		return metapb.RaftLog_RAFT_LOG_DISK

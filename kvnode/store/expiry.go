@@ -92,6 +92,7 @@ func (h *replicaHandle) appliedFreezes() command.Freezes {
 
 // publishApplied makes the applied position and time visible to other goroutines.
 func (h *replicaHandle) publishApplied(s fsm.State, nextDue uint64) {
+	h.majority.Store(uint32(s.MajoritySync))
 	if s.Gates != h.appliedGates() {
 		h.gates.Store(new(s.Gates))
 	}

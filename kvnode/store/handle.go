@@ -80,6 +80,7 @@ type replicaHandle struct {
 	recoveries   atomic.Uint64                   // as in fsm.Ancestry, once an entry is applied
 	gates        atomic.Pointer[command.Gates]   // nil if there has never been one
 	freezes      atomic.Pointer[command.Freezes] // nil while there is none
+	majority     atomic.Uint32                   // a command.MajoritySync
 	end          atomic.Pointer[shardEnd]        // nil until the shard has ended in a split
 	// inFlight counts the bytes of unanswered requests.
 	inFlight atomic.Int64

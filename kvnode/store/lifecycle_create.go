@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
@@ -91,6 +92,7 @@ func emptyState(promised *metapb.Shard) fsm.State {
 	f := promised.GetFormation()
 	state := fsm.NewState(promised.Generation, level.Of(f.GetLevel()), f.GetAtMs())
 	state.Applied = firstBase(promised.Generation)
+	state.MajoritySync = command.MajoritySync(f.GetMajoritySync())
 	return state
 }
 

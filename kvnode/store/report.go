@@ -99,6 +99,7 @@ func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 	}
 	r.Peers = peers(&st.Conf)
 	r.Level = uint32(h.level.load())
+	r.MajoritySync = metapb.MajoritySync(h.majoritySync())
 	switch {
 	case st.Removed:
 		r.State, r.Retired = pdpb.ReplicaState_REPLICA_STATE_REMOVED, st.Retired
@@ -150,6 +151,7 @@ func (d *sealedReplica) report() *pdpb.ReplicaReport {
 			AppliedTerm: state.Applied.Term, MaxTerm: seal.MaxTerm, SomeVotesLost: d.damage.GetPowerLost(),
 			EpochTerm: state.LastLeader.Term, EpochLeader: uint64(state.LastLeader.Leader),
 			PowerLost: d.damage.GetPowerLost(), Suspect: d.damage.GetSuspect(), Tail: d.tail.report(),
+			MajoritySync: metapb.MajoritySync(state.MajoritySync),
 		},
 	}
 }

@@ -23,6 +23,12 @@ func (d *Durability) SurvivesPowerFailure() bool {
 	return d.LogOnDisk() || d.GetWalSync() == WalSync_WAL_SYNC_ALWAYS
 }
 
+// WantsMajority reports whether these settings have a majority sync each write to its engine before it is acknowledged
+// (R96). With the logs on disk, a majority has synced the write's entry instead.
+func (d *Durability) WantsMajority() bool {
+	return !d.LogOnDisk() && d.GetWalSync() == WalSync_WAL_SYNC_ALWAYS
+}
+
 // Weaker combines two sets of durability settings. For each setting, it takes the less durable of the two values.
 func (d *Durability) Weaker(other *Durability) *Durability {
 	weaker, other := d.Settled(), other.Settled()

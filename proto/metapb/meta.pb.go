@@ -134,6 +134,60 @@ func (StoreState) EnumDescriptor() ([]byte, []int) {
 	return file_metapb_meta_proto_rawDescGZIP(), []int{1}
 }
 
+// MajoritySync is the stage of a shard's replicated rule that its leaders acknowledge and show only what a majority of
+// the voters have synced.
+type MajoritySync int32
+
+const (
+	// The rule is off, or the process is too old to know it.
+	MajoritySync_MAJORITY_SYNC_UNSPECIFIED MajoritySync = 0
+	// Every leader obeys the rule, and a recovery relies on that.
+	MajoritySync_MAJORITY_SYNC_ON MajoritySync = 1
+	// Every leader still obeys the rule, but a recovery no longer relies on that.
+	MajoritySync_MAJORITY_SYNC_ENDING MajoritySync = 2
+)
+
+// Enum value maps for MajoritySync.
+var (
+	MajoritySync_name = map[int32]string{
+		0: "MAJORITY_SYNC_UNSPECIFIED",
+		1: "MAJORITY_SYNC_ON",
+		2: "MAJORITY_SYNC_ENDING",
+	}
+	MajoritySync_value = map[string]int32{
+		"MAJORITY_SYNC_UNSPECIFIED": 0,
+		"MAJORITY_SYNC_ON":          1,
+		"MAJORITY_SYNC_ENDING":      2,
+	}
+)
+
+func (x MajoritySync) Enum() *MajoritySync {
+	p := new(MajoritySync)
+	*p = x
+	return p
+}
+
+func (x MajoritySync) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MajoritySync) Descriptor() protoreflect.EnumDescriptor {
+	return file_metapb_meta_proto_enumTypes[2].Descriptor()
+}
+
+func (MajoritySync) Type() protoreflect.EnumType {
+	return &file_metapb_meta_proto_enumTypes[2]
+}
+
+func (x MajoritySync) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MajoritySync.Descriptor instead.
+func (MajoritySync) EnumDescriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{2}
+}
+
 type SealState int32
 
 const (
@@ -169,11 +223,11 @@ func (x SealState) String() string {
 }
 
 func (SealState) Descriptor() protoreflect.EnumDescriptor {
-	return file_metapb_meta_proto_enumTypes[2].Descriptor()
+	return file_metapb_meta_proto_enumTypes[3].Descriptor()
 }
 
 func (SealState) Type() protoreflect.EnumType {
-	return &file_metapb_meta_proto_enumTypes[2]
+	return &file_metapb_meta_proto_enumTypes[3]
 }
 
 func (x SealState) Number() protoreflect.EnumNumber {
@@ -182,7 +236,7 @@ func (x SealState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SealState.Descriptor instead.
 func (SealState) EnumDescriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{2}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{3}
 }
 
 type SplitState int32
@@ -232,11 +286,11 @@ func (x SplitState) String() string {
 }
 
 func (SplitState) Descriptor() protoreflect.EnumDescriptor {
-	return file_metapb_meta_proto_enumTypes[3].Descriptor()
+	return file_metapb_meta_proto_enumTypes[4].Descriptor()
 }
 
 func (SplitState) Type() protoreflect.EnumType {
-	return &file_metapb_meta_proto_enumTypes[3]
+	return &file_metapb_meta_proto_enumTypes[4]
 }
 
 func (x SplitState) Number() protoreflect.EnumNumber {
@@ -245,7 +299,7 @@ func (x SplitState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SplitState.Descriptor instead.
 func (SplitState) EnumDescriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{3}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{4}
 }
 
 // Where a replica's log lives.
@@ -284,11 +338,11 @@ func (x RaftLog) String() string {
 }
 
 func (RaftLog) Descriptor() protoreflect.EnumDescriptor {
-	return file_metapb_meta_proto_enumTypes[4].Descriptor()
+	return file_metapb_meta_proto_enumTypes[5].Descriptor()
 }
 
 func (RaftLog) Type() protoreflect.EnumType {
-	return &file_metapb_meta_proto_enumTypes[4]
+	return &file_metapb_meta_proto_enumTypes[5]
 }
 
 func (x RaftLog) Number() protoreflect.EnumNumber {
@@ -297,7 +351,7 @@ func (x RaftLog) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RaftLog.Descriptor instead.
 func (RaftLog) EnumDescriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{4}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{5}
 }
 
 // When the applied state is synced to disk.
@@ -340,11 +394,11 @@ func (x WalSync) String() string {
 }
 
 func (WalSync) Descriptor() protoreflect.EnumDescriptor {
-	return file_metapb_meta_proto_enumTypes[5].Descriptor()
+	return file_metapb_meta_proto_enumTypes[6].Descriptor()
 }
 
 func (WalSync) Type() protoreflect.EnumType {
-	return &file_metapb_meta_proto_enumTypes[5]
+	return &file_metapb_meta_proto_enumTypes[6]
 }
 
 func (x WalSync) Number() protoreflect.EnumNumber {
@@ -353,7 +407,7 @@ func (x WalSync) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WalSync.Descriptor instead.
 func (WalSync) EnumDescriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{5}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{6}
 }
 
 // LeaseStage says what stores do about read leases.
@@ -399,11 +453,11 @@ func (x LeaseStage) String() string {
 }
 
 func (LeaseStage) Descriptor() protoreflect.EnumDescriptor {
-	return file_metapb_meta_proto_enumTypes[6].Descriptor()
+	return file_metapb_meta_proto_enumTypes[7].Descriptor()
 }
 
 func (LeaseStage) Type() protoreflect.EnumType {
-	return &file_metapb_meta_proto_enumTypes[6]
+	return &file_metapb_meta_proto_enumTypes[7]
 }
 
 func (x LeaseStage) Number() protoreflect.EnumNumber {
@@ -412,7 +466,7 @@ func (x LeaseStage) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LeaseStage.Descriptor instead.
 func (LeaseStage) EnumDescriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{6}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{7}
 }
 
 // The setting that is changing.
@@ -449,11 +503,11 @@ func (x DurabilityChange) String() string {
 }
 
 func (DurabilityChange) Descriptor() protoreflect.EnumDescriptor {
-	return file_metapb_meta_proto_enumTypes[7].Descriptor()
+	return file_metapb_meta_proto_enumTypes[8].Descriptor()
 }
 
 func (DurabilityChange) Type() protoreflect.EnumType {
-	return &file_metapb_meta_proto_enumTypes[7]
+	return &file_metapb_meta_proto_enumTypes[8]
 }
 
 func (x DurabilityChange) Number() protoreflect.EnumNumber {
@@ -462,7 +516,7 @@ func (x DurabilityChange) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DurabilityChange.Descriptor instead.
 func (DurabilityChange) EnumDescriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{7}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{8}
 }
 
 // HashRange is an inclusive interval of the 32-bit hash space.
@@ -1099,7 +1153,9 @@ type Formation struct {
 	// and the children of a split inherit it.
 	LossyGeneration uint32 `protobuf:"varint,31,opt,name=lossy_generation,json=lossyGeneration,proto3" json:"lossy_generation,omitempty"`
 	// Where up to 16 earlier generations began, oldest first. Recoveries set it.
-	Earlier       []*Base `protobuf:"bytes,63,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	Earlier []*Base `protobuf:"bytes,63,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	// The stage of a generation that starts empty.
+	MajoritySync  MajoritySync `protobuf:"varint,64,opt,name=majority_sync,json=majoritySync,proto3,enum=miruvor.meta.v1.MajoritySync" json:"majority_sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1202,6 +1258,13 @@ func (x *Formation) GetEarlier() []*Base {
 		return x.Earlier
 	}
 	return nil
+}
+
+func (x *Formation) GetMajoritySync() MajoritySync {
+	if x != nil {
+		return x.MajoritySync
+	}
+	return MajoritySync_MAJORITY_SYNC_UNSPECIFIED
 }
 
 // Base is the applied state with which a generation began.
@@ -2293,7 +2356,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\vprovisional\x18\x03 \x01(\bR\vprovisional\"3\n" +
 	"\x05Fence\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"\xcb\x02\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\x8f\x03\n" +
 	"\tFormation\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -2307,7 +2370,8 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x05at_ms\x18\a \x01(\x04R\x04atMs\x12\x14\n" +
 	"\x05level\x18\x1e \x01(\rR\x05level\x12)\n" +
 	"\x10lossy_generation\x18\x1f \x01(\rR\x0flossyGeneration\x12/\n" +
-	"\aearlier\x18? \x03(\v2\x15.miruvor.meta.v1.BaseR\aearlier\"{\n" +
+	"\aearlier\x18? \x03(\v2\x15.miruvor.meta.v1.BaseR\aearlier\x12B\n" +
+	"\rmajority_sync\x18@ \x01(\x0e2\x1d.miruvor.meta.v1.MajoritySyncR\fmajoritySync\"{\n" +
 	"\x04Base\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -2417,7 +2481,11 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x18STORE_STATE_DISCONNECTED\x10\x02\x12\x14\n" +
 	"\x10STORE_STATE_DOWN\x10\x03\x12\x18\n" +
 	"\x14STORE_STATE_DRAINING\x10\x04\x12\x17\n" +
-	"\x13STORE_STATE_REMOVED\x10\x05*T\n" +
+	"\x13STORE_STATE_REMOVED\x10\x05*]\n" +
+	"\fMajoritySync\x12\x1d\n" +
+	"\x19MAJORITY_SYNC_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10MAJORITY_SYNC_ON\x10\x01\x12\x18\n" +
+	"\x14MAJORITY_SYNC_ENDING\x10\x02*T\n" +
 	"\tSealState\x12\x1a\n" +
 	"\x16SEAL_STATE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSEAL_STATE_OPEN\x10\x01\x12\x16\n" +
@@ -2463,82 +2531,84 @@ func file_metapb_meta_proto_rawDescGZIP() []byte {
 	return file_metapb_meta_proto_rawDescData
 }
 
-var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
 var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_metapb_meta_proto_goTypes = []any{
 	(PeerRole)(0),            // 0: miruvor.meta.v1.PeerRole
 	(StoreState)(0),          // 1: miruvor.meta.v1.StoreState
-	(SealState)(0),           // 2: miruvor.meta.v1.SealState
-	(SplitState)(0),          // 3: miruvor.meta.v1.SplitState
-	(RaftLog)(0),             // 4: miruvor.meta.v1.RaftLog
-	(WalSync)(0),             // 5: miruvor.meta.v1.WalSync
-	(LeaseStage)(0),          // 6: miruvor.meta.v1.LeaseStage
-	(DurabilityChange)(0),    // 7: miruvor.meta.v1.DurabilityChange
-	(*HashRange)(nil),        // 8: miruvor.meta.v1.HashRange
-	(*Epoch)(nil),            // 9: miruvor.meta.v1.Epoch
-	(*Peer)(nil),             // 10: miruvor.meta.v1.Peer
-	(*Store)(nil),            // 11: miruvor.meta.v1.Store
-	(*BootMark)(nil),         // 12: miruvor.meta.v1.BootMark
-	(*DirectorySummary)(nil), // 13: miruvor.meta.v1.DirectorySummary
-	(*OldCopy)(nil),          // 14: miruvor.meta.v1.OldCopy
-	(*Fence)(nil),            // 15: miruvor.meta.v1.Fence
-	(*Formation)(nil),        // 16: miruvor.meta.v1.Formation
-	(*Base)(nil),             // 17: miruvor.meta.v1.Base
-	(*CopyState)(nil),        // 18: miruvor.meta.v1.CopyState
-	(*Seal)(nil),             // 19: miruvor.meta.v1.Seal
-	(*Recovery)(nil),         // 20: miruvor.meta.v1.Recovery
-	(*Shard)(nil),            // 21: miruvor.meta.v1.Shard
-	(*Loss)(nil),             // 22: miruvor.meta.v1.Loss
-	(*Split)(nil),            // 23: miruvor.meta.v1.Split
-	(*SplitChild)(nil),       // 24: miruvor.meta.v1.SplitChild
-	(*Durability)(nil),       // 25: miruvor.meta.v1.Durability
-	(*DurabilityPlan)(nil),   // 26: miruvor.meta.v1.DurabilityPlan
-	(*SpreadProgress)(nil),   // 27: miruvor.meta.v1.SpreadProgress
-	(*Reads)(nil),            // 28: miruvor.meta.v1.Reads
-	nil,                      // 29: miruvor.meta.v1.Store.LabelsEntry
-	nil,                      // 30: miruvor.meta.v1.Store.GivenLabelsEntry
-	nil,                      // 31: miruvor.meta.v1.DirectorySummary.WitnessedEntry
-	nil,                      // 32: miruvor.meta.v1.DirectorySummary.GenerationsEntry
+	(MajoritySync)(0),        // 2: miruvor.meta.v1.MajoritySync
+	(SealState)(0),           // 3: miruvor.meta.v1.SealState
+	(SplitState)(0),          // 4: miruvor.meta.v1.SplitState
+	(RaftLog)(0),             // 5: miruvor.meta.v1.RaftLog
+	(WalSync)(0),             // 6: miruvor.meta.v1.WalSync
+	(LeaseStage)(0),          // 7: miruvor.meta.v1.LeaseStage
+	(DurabilityChange)(0),    // 8: miruvor.meta.v1.DurabilityChange
+	(*HashRange)(nil),        // 9: miruvor.meta.v1.HashRange
+	(*Epoch)(nil),            // 10: miruvor.meta.v1.Epoch
+	(*Peer)(nil),             // 11: miruvor.meta.v1.Peer
+	(*Store)(nil),            // 12: miruvor.meta.v1.Store
+	(*BootMark)(nil),         // 13: miruvor.meta.v1.BootMark
+	(*DirectorySummary)(nil), // 14: miruvor.meta.v1.DirectorySummary
+	(*OldCopy)(nil),          // 15: miruvor.meta.v1.OldCopy
+	(*Fence)(nil),            // 16: miruvor.meta.v1.Fence
+	(*Formation)(nil),        // 17: miruvor.meta.v1.Formation
+	(*Base)(nil),             // 18: miruvor.meta.v1.Base
+	(*CopyState)(nil),        // 19: miruvor.meta.v1.CopyState
+	(*Seal)(nil),             // 20: miruvor.meta.v1.Seal
+	(*Recovery)(nil),         // 21: miruvor.meta.v1.Recovery
+	(*Shard)(nil),            // 22: miruvor.meta.v1.Shard
+	(*Loss)(nil),             // 23: miruvor.meta.v1.Loss
+	(*Split)(nil),            // 24: miruvor.meta.v1.Split
+	(*SplitChild)(nil),       // 25: miruvor.meta.v1.SplitChild
+	(*Durability)(nil),       // 26: miruvor.meta.v1.Durability
+	(*DurabilityPlan)(nil),   // 27: miruvor.meta.v1.DurabilityPlan
+	(*SpreadProgress)(nil),   // 28: miruvor.meta.v1.SpreadProgress
+	(*Reads)(nil),            // 29: miruvor.meta.v1.Reads
+	nil,                      // 30: miruvor.meta.v1.Store.LabelsEntry
+	nil,                      // 31: miruvor.meta.v1.Store.GivenLabelsEntry
+	nil,                      // 32: miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	nil,                      // 33: miruvor.meta.v1.DirectorySummary.GenerationsEntry
 }
 var file_metapb_meta_proto_depIdxs = []int32{
 	0,  // 0: miruvor.meta.v1.Peer.role:type_name -> miruvor.meta.v1.PeerRole
 	1,  // 1: miruvor.meta.v1.Store.state:type_name -> miruvor.meta.v1.StoreState
-	29, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
-	30, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
-	12, // 4: miruvor.meta.v1.Store.ancestors:type_name -> miruvor.meta.v1.BootMark
-	12, // 5: miruvor.meta.v1.BootMark.last_active:type_name -> miruvor.meta.v1.BootMark
-	12, // 6: miruvor.meta.v1.DirectorySummary.boots:type_name -> miruvor.meta.v1.BootMark
-	12, // 7: miruvor.meta.v1.DirectorySummary.passive_boot:type_name -> miruvor.meta.v1.BootMark
-	31, // 8: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
-	32, // 9: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
-	10, // 10: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
-	17, // 11: miruvor.meta.v1.Formation.earlier:type_name -> miruvor.meta.v1.Base
-	17, // 12: miruvor.meta.v1.CopyState.base:type_name -> miruvor.meta.v1.Base
-	2,  // 13: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
-	20, // 14: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
-	8,  // 15: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
-	16, // 16: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
-	19, // 17: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
-	23, // 18: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
-	22, // 19: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
-	3,  // 20: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
-	24, // 21: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
-	15, // 22: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
-	8,  // 23: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
-	10, // 24: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
-	4,  // 25: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
-	5,  // 26: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
-	25, // 27: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
-	25, // 28: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
-	25, // 29: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
-	7,  // 30: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
-	6,  // 31: miruvor.meta.v1.DurabilityPlan.leases:type_name -> miruvor.meta.v1.LeaseStage
-	12, // 32: miruvor.meta.v1.DirectorySummary.WitnessedEntry.value:type_name -> miruvor.meta.v1.BootMark
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	30, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
+	31, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
+	13, // 4: miruvor.meta.v1.Store.ancestors:type_name -> miruvor.meta.v1.BootMark
+	13, // 5: miruvor.meta.v1.BootMark.last_active:type_name -> miruvor.meta.v1.BootMark
+	13, // 6: miruvor.meta.v1.DirectorySummary.boots:type_name -> miruvor.meta.v1.BootMark
+	13, // 7: miruvor.meta.v1.DirectorySummary.passive_boot:type_name -> miruvor.meta.v1.BootMark
+	32, // 8: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	33, // 9: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
+	11, // 10: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
+	18, // 11: miruvor.meta.v1.Formation.earlier:type_name -> miruvor.meta.v1.Base
+	2,  // 12: miruvor.meta.v1.Formation.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
+	18, // 13: miruvor.meta.v1.CopyState.base:type_name -> miruvor.meta.v1.Base
+	3,  // 14: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
+	21, // 15: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
+	9,  // 16: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
+	17, // 17: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
+	20, // 18: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
+	24, // 19: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
+	23, // 20: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
+	4,  // 21: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
+	25, // 22: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
+	16, // 23: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
+	9,  // 24: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
+	11, // 25: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
+	5,  // 26: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
+	6,  // 27: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
+	26, // 28: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
+	26, // 29: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
+	26, // 30: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
+	8,  // 31: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
+	7,  // 32: miruvor.meta.v1.DurabilityPlan.leases:type_name -> miruvor.meta.v1.LeaseStage
+	13, // 33: miruvor.meta.v1.DirectorySummary.WitnessedEntry.value:type_name -> miruvor.meta.v1.BootMark
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_metapb_meta_proto_init() }
@@ -2552,7 +2622,7 @@ func file_metapb_meta_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metapb_meta_proto_rawDesc), len(file_metapb_meta_proto_rawDesc)),
-			NumEnums:      8,
+			NumEnums:      9,
 			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -615,6 +615,13 @@ func (m *Formation) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MajoritySync != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MajoritySync))
+		i--
+		dAtA[i] = 0x4
+		i--
+		dAtA[i] = 0x80
+	}
 	if len(m.Earlier) > 0 {
 		for iNdEx := len(m.Earlier) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Earlier[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -1811,6 +1818,9 @@ func (m *Formation) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.MajoritySync != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.MajoritySync))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4089,6 +4099,25 @@ func (m *Formation) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 64:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MajoritySync", wireType)
+			}
+			m.MajoritySync = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MajoritySync |= MajoritySync(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

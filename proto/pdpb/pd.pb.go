@@ -1185,6 +1185,8 @@ type ReplicaReport struct {
 	// From a leader: the latest faults of the clocks that may have ended TTLs early, and what the last reset did.
 	EarlyExpiries []*EarlyExpiry `protobuf:"bytes,135,rep,name=early_expiries,json=earlyExpiries,proto3" json:"early_expiries,omitempty"`
 	Redating      *Redating      `protobuf:"bytes,136,opt,name=redating,proto3" json:"redating,omitempty"`
+	// The stage of the applied state. A sealed replica has it in sealed instead.
+	MajoritySync  metapb.MajoritySync `protobuf:"varint,140,opt,name=majority_sync,json=majoritySync,proto3,enum=miruvor.meta.v1.MajoritySync" json:"majority_sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1504,6 +1506,13 @@ func (x *ReplicaReport) GetRedating() *Redating {
 		return x.Redating
 	}
 	return nil
+}
+
+func (x *ReplicaReport) GetMajoritySync() metapb.MajoritySync {
+	if x != nil {
+		return x.MajoritySync
+	}
+	return metapb.MajoritySync(0)
 }
 
 // TxnReport describes a shard's part in transactions over several shards.
@@ -1955,7 +1964,9 @@ type SealReport struct {
 	Suspect string `protobuf:"bytes,9,opt,name=suspect,proto3" json:"suspect,omitempty"`
 	// The entries of its log that follow the applied state, as the last one of each term. They may
 	// be uncommitted.
-	Tail          []*LogPosition `protobuf:"bytes,20,rep,name=tail,proto3" json:"tail,omitempty"`
+	Tail []*LogPosition `protobuf:"bytes,20,rep,name=tail,proto3" json:"tail,omitempty"`
+	// The stage of the applied state, without the tail.
+	MajoritySync  metapb.MajoritySync `protobuf:"varint,21,opt,name=majority_sync,json=majoritySync,proto3,enum=miruvor.meta.v1.MajoritySync" json:"majority_sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2058,6 +2069,13 @@ func (x *SealReport) GetTail() []*LogPosition {
 		return x.Tail
 	}
 	return nil
+}
+
+func (x *SealReport) GetMajoritySync() metapb.MajoritySync {
+	if x != nil {
+		return x.MajoritySync
+	}
+	return metapb.MajoritySync(0)
 }
 
 // LogPosition identifies an entry of a Raft log.
@@ -6427,7 +6445,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12?\n" +
 	"\n" +
 	"durability\x18\x05 \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\n" +
-	"durability\"\xd1\v\n" +
+	"durability\"\x96\f\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\x04R\x04peer\x121\n" +
@@ -6476,7 +6494,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\ftime_ahead_s\x18\x86\x01 \x01(\x04R\n" +
 	"timeAheadS\x12B\n" +
 	"\x0eearly_expiries\x18\x87\x01 \x03(\v2\x1a.miruvor.pd.v1.EarlyExpiryR\rearlyExpiries\x124\n" +
-	"\bredating\x18\x88\x01 \x01(\v2\x17.miruvor.pd.v1.RedatingR\bredating\"\xf8\x01\n" +
+	"\bredating\x18\x88\x01 \x01(\v2\x17.miruvor.pd.v1.RedatingR\bredating\x12C\n" +
+	"\rmajority_sync\x18\x8c\x01 \x01(\x0e2\x1d.miruvor.meta.v1.MajoritySyncR\fmajoritySync\"\xf8\x01\n" +
 	"\tTxnReport\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\rR\x04open\x12\x1d\n" +
 	"\n" +
@@ -6516,7 +6535,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
 	"\x06active\x18\x03 \x01(\bR\x06active\x12!\n" +
-	"\fslows_writes\x18\x04 \x01(\bR\vslowsWrites\"\xd7\x02\n" +
+	"\fslows_writes\x18\x04 \x01(\bR\vslowsWrites\"\x9b\x03\n" +
 	"\n" +
 	"SealReport\x12\x1e\n" +
 	"\n" +
@@ -6532,7 +6551,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
 	"power_lost\x18\b \x01(\bR\tpowerLost\x12\x18\n" +
 	"\asuspect\x18\t \x01(\tR\asuspect\x12.\n" +
-	"\x04tail\x18\x14 \x03(\v2\x1a.miruvor.pd.v1.LogPositionR\x04tail\"7\n" +
+	"\x04tail\x18\x14 \x03(\v2\x1a.miruvor.pd.v1.LogPositionR\x04tail\x12B\n" +
+	"\rmajority_sync\x18\x15 \x01(\x0e2\x1d.miruvor.meta.v1.MajoritySyncR\fmajoritySync\"7\n" +
 	"\vLogPosition\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"]\n" +
@@ -7049,20 +7069,21 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*metapb.Fence)(nil),            // 91: miruvor.meta.v1.Fence
 	(*EarlyExpiry)(nil),             // 92: miruvor.pd.v1.EarlyExpiry
 	(*Redating)(nil),                // 93: miruvor.pd.v1.Redating
-	(*KeptCopy)(nil),                // 94: miruvor.pd.v1.KeptCopy
-	(metapb.LeaseStage)(0),          // 95: miruvor.meta.v1.LeaseStage
-	(*VerifyReport)(nil),            // 96: miruvor.pd.v1.VerifyReport
-	(*KeptCall)(nil),                // 97: miruvor.pd.v1.KeptCall
-	(*metapb.Shard)(nil),            // 98: miruvor.meta.v1.Shard
-	(*Verify)(nil),                  // 99: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),        // 100: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),            // 101: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),          // 102: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),            // 103: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),           // 104: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),             // 105: miruvor.pd.v1.Authentication
-	(*AnswerKeptCallRequest)(nil),   // 106: miruvor.pd.v1.AnswerKeptCallRequest
-	(*AnswerKeptCallResponse)(nil),  // 107: miruvor.pd.v1.AnswerKeptCallResponse
+	(metapb.MajoritySync)(0),        // 94: miruvor.meta.v1.MajoritySync
+	(*KeptCopy)(nil),                // 95: miruvor.pd.v1.KeptCopy
+	(metapb.LeaseStage)(0),          // 96: miruvor.meta.v1.LeaseStage
+	(*VerifyReport)(nil),            // 97: miruvor.pd.v1.VerifyReport
+	(*KeptCall)(nil),                // 98: miruvor.pd.v1.KeptCall
+	(*metapb.Shard)(nil),            // 99: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 100: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 101: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 102: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 103: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 104: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 105: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 106: miruvor.pd.v1.Authentication
+	(*AnswerKeptCallRequest)(nil),   // 107: miruvor.pd.v1.AnswerKeptCallRequest
+	(*AnswerKeptCallResponse)(nil),  // 108: miruvor.pd.v1.AnswerKeptCallResponse
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	5,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
@@ -7091,125 +7112,127 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	17,  // 23: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
 	92,  // 24: miruvor.pd.v1.ReplicaReport.early_expiries:type_name -> miruvor.pd.v1.EarlyExpiry
 	93,  // 25: miruvor.pd.v1.ReplicaReport.redating:type_name -> miruvor.pd.v1.Redating
-	1,   // 26: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	19,  // 27: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	23,  // 28: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
-	29,  // 29: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	28,  // 30: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	27,  // 31: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	94,  // 32: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
-	26,  // 33: miruvor.pd.v1.StoreStats.process:type_name -> miruvor.pd.v1.ProcessUsage
-	83,  // 34: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	95,  // 35: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
-	9,   // 36: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	16,  // 37: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	25,  // 38: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	75,  // 39: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	96,  // 40: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	32,  // 41: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	87,  // 42: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	14,  // 43: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	88,  // 44: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	75,  // 45: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	97,  // 46: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
-	98,  // 47: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	34,  // 48: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	35,  // 49: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	36,  // 50: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	37,  // 51: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	39,  // 52: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	40,  // 53: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	42,  // 54: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	41,  // 55: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	99,  // 56: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	44,  // 57: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	45,  // 58: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	46,  // 59: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	47,  // 60: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	48,  // 61: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	49,  // 62: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	33,  // 63: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	43,  // 64: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
-	91,  // 65: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	38,  // 66: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,   // 67: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	91,  // 68: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	100, // 69: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	89,  // 70: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	90,  // 71: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	50,  // 72: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	50,  // 73: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	51,  // 74: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	87,  // 75: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	54,  // 76: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	101, // 77: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	55,  // 78: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	28,  // 79: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	102, // 80: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	59,  // 81: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	58,  // 82: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
-	57,  // 83: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
-	56,  // 84: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
-	3,   // 85: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
-	79,  // 86: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
-	80,  // 87: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
-	8,   // 88: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	88,  // 89: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	54,  // 90: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	63,  // 91: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	74,  // 92: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	63,  // 93: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	63,  // 94: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	103, // 95: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	104, // 96: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	105, // 97: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	66,  // 98: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	87,  // 99: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	25,  // 100: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	69,  // 101: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	98,  // 102: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	51,  // 103: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	71,  // 104: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	70,  // 105: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	16,  // 106: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	63,  // 107: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	81,  // 108: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	9,   // 109: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	75,  // 110: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	16,  // 111: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	4,   // 112: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	9,   // 113: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	10,  // 114: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	12,  // 115: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	30,  // 116: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	52,  // 117: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	54,  // 118: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	76,  // 119: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	106, // 120: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
-	61,  // 121: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	64,  // 122: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	67,  // 123: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	72,  // 124: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	4,   // 125: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	6,   // 126: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	15,  // 127: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	11,  // 128: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	13,  // 129: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	31,  // 130: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	53,  // 131: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	60,  // 132: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	77,  // 133: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	107, // 134: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
-	62,  // 135: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	65,  // 136: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	68,  // 137: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	73,  // 138: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	6,   // 139: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	126, // [126:140] is the sub-list for method output_type
-	112, // [112:126] is the sub-list for method input_type
-	112, // [112:112] is the sub-list for extension type_name
-	112, // [112:112] is the sub-list for extension extendee
-	0,   // [0:112] is the sub-list for field type_name
+	94,  // 26: miruvor.pd.v1.ReplicaReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
+	1,   // 27: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
+	19,  // 28: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	23,  // 29: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
+	94,  // 30: miruvor.pd.v1.SealReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
+	29,  // 31: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	28,  // 32: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	27,  // 33: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
+	95,  // 34: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
+	26,  // 35: miruvor.pd.v1.StoreStats.process:type_name -> miruvor.pd.v1.ProcessUsage
+	83,  // 36: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	96,  // 37: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
+	9,   // 38: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	16,  // 39: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	25,  // 40: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	75,  // 41: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	97,  // 42: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	32,  // 43: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	87,  // 44: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	14,  // 45: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	88,  // 46: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	75,  // 47: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	98,  // 48: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
+	99,  // 49: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	34,  // 50: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	35,  // 51: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	36,  // 52: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	37,  // 53: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	39,  // 54: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	40,  // 55: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	42,  // 56: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	41,  // 57: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	100, // 58: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	44,  // 59: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	45,  // 60: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	46,  // 61: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	47,  // 62: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	48,  // 63: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	49,  // 64: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	33,  // 65: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	43,  // 66: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
+	91,  // 67: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	38,  // 68: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 69: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	91,  // 70: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	101, // 71: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	89,  // 72: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	90,  // 73: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	50,  // 74: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	50,  // 75: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	51,  // 76: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	87,  // 77: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	54,  // 78: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	102, // 79: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	55,  // 80: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	28,  // 81: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	103, // 82: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	59,  // 83: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	58,  // 84: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
+	57,  // 85: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
+	56,  // 86: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
+	3,   // 87: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
+	79,  // 88: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
+	80,  // 89: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
+	8,   // 90: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	88,  // 91: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	54,  // 92: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	63,  // 93: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	74,  // 94: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	63,  // 95: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	63,  // 96: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	104, // 97: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	105, // 98: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	106, // 99: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	66,  // 100: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	87,  // 101: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	25,  // 102: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	69,  // 103: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	99,  // 104: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	51,  // 105: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	71,  // 106: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	70,  // 107: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	16,  // 108: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	63,  // 109: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	81,  // 110: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	9,   // 111: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	75,  // 112: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	16,  // 113: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	4,   // 114: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	9,   // 115: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	10,  // 116: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	12,  // 117: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	30,  // 118: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	52,  // 119: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	54,  // 120: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	76,  // 121: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	107, // 122: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
+	61,  // 123: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	64,  // 124: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	67,  // 125: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	72,  // 126: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	4,   // 127: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	6,   // 128: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	15,  // 129: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	11,  // 130: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	13,  // 131: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	31,  // 132: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	53,  // 133: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	60,  // 134: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	77,  // 135: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	108, // 136: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
+	62,  // 137: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	65,  // 138: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	68,  // 139: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	73,  // 140: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	6,   // 141: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	128, // [128:142] is the sub-list for method output_type
+	114, // [114:128] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }

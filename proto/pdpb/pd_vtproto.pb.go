@@ -51,6 +51,13 @@ func (m *ReplicaReport) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MajoritySync != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MajoritySync))
+		i--
+		dAtA[i] = 0x8
+		i--
+		dAtA[i] = 0xe0
+	}
 	if m.Redating != nil {
 		size, err := m.Redating.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -804,6 +811,13 @@ func (m *SealReport) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MajoritySync != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MajoritySync))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa8
+	}
 	if len(m.Tail) > 0 {
 		for iNdEx := len(m.Tail) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Tail[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -1146,6 +1160,9 @@ func (m *ReplicaReport) SizeVT() (n int) {
 		l = m.Redating.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.MajoritySync != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.MajoritySync))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1327,6 +1344,9 @@ func (m *SealReport) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.MajoritySync != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.MajoritySync))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2548,6 +2568,25 @@ func (m *ReplicaReport) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 140:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MajoritySync", wireType)
+			}
+			m.MajoritySync = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MajoritySync |= metapb.MajoritySync(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -3666,6 +3705,25 @@ func (m *SealReport) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 21:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MajoritySync", wireType)
+			}
+			m.MajoritySync = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MajoritySync |= metapb.MajoritySync(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

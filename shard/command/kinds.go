@@ -139,6 +139,8 @@ const (
 	// Etcd runs the encoded command in Command.Value on the etcd whose head is Command.Key. It may change any record of
 	// that etcd, and cannot be part of a batch or a transaction. Package shard/etcd defines what it does.
 	Etcd
+	// SetMajoritySync sets the stage of the shard's [MajoritySync] to Command.Number (R96). It has no key.
+	SetMajoritySync
 )
 
 // kinds holds the properties of each kind of command, such as how it is encoded and which feature level it needs.
@@ -195,6 +197,8 @@ var kinds = [math.MaxUint8 + 1]struct {
 	FeedTrimValues: {level: past.WholeCommits, operands: signedNumber},
 	SetFreeze:      {level: past.Freezes, operands: signedNumber},
 	Etcd:           {level: past.Etcd, name: "etcd", operands: valueOnly, rewrites: true},
+
+	SetMajoritySync: {level: level.MajoritySync, operands: signedNumber},
 }
 
 // operands says which fields of a Command are encoded after its key in a log entry. Zero means none.

@@ -58,7 +58,11 @@ func (c *Command) Level() level.Level {
 
 // Boundary reports whether the command must be the only command in its log entry (L5).
 func (c *Command) Boundary() bool {
-	return c.Kind == RaiseLevel || c.Kind == Mark || c.Kind == EndShard || c.Kind == SetMode || c.Kind == Verify || c.Kind == ResetTime || c.Kind == SetGate
+	switch c.Kind {
+	case RaiseLevel, Mark, EndShard, SetMode, Verify, ResetTime, SetGate, SetMajoritySync:
+		return true
+	}
+	return false
 }
 
 // IsBoundary reports whether an encoded log entry holds a command that must be applied on its own (Header.Boundary).

@@ -58,6 +58,8 @@ func (c *Command) checkKey() error {
 		return c.checkSetMode()
 	case SetGate:
 		return c.checkSetGate()
+	case SetMajoritySync:
+		return c.checkSetMajoritySync()
 	case SetFreeze:
 		return c.checkSetFreeze()
 	case Etcd:

@@ -385,6 +385,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out, err = m.setMode(c)
 	case command.SetGate:
 		out = m.setGate(c)
+	case command.SetMajoritySync:
+		out.Applied = m.state.setMajoritySync(command.MajoritySync(c.Number))
 	case command.SetFreeze:
 		out = m.setFreeze(c)
 	case command.ResetTime:

@@ -34,6 +34,8 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 		LastReset:   m.state.LastReset,
 		Gates:       m.state.Gates,
 		GateEpoch:   m.state.GateEpoch,
+
+		MajoritySync: m.state.MajoritySync,
 	}
 	if end := m.conf.End; end != nil {
 		state.Applied = end.At

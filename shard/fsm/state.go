@@ -28,7 +28,10 @@ const (
 	//   - 6: GateEpoch and the length of Gates (each u64), and Gates, which also come before Mode.
 	//
 	// Format 7 is written only while there is a freeze. It has the length of Freezes (uvarint), Freezes, and then the state in an earlier format.
-	StateFormat = 7
+	// Format 8 is written unless MajoritySync is off. It has that stage (u8), and then the state in an earlier format.
+	StateFormat         = majorityStateFormat
+	majorityStateFormat = 8
+	frozenStateFormat   = 7
 	// confFormat is the first byte of an encoded Configuration. These uvarints follow: Index, Fence.Term,
 	// Fence.Number, len(Departed), and each replica ID in Departed. The raftpb.ConfState comes last.
 	confFormat  = 1
@@ -60,6 +63,16 @@ type State struct {
 	GateEpoch uint64
 	// Freezes has those in force at Time. The children of a split inherit none.
 	Freezes command.Freezes
+	// MajoritySync says what the shard's leaders must wait for (R96). It outlives recoveries, and children inherit it.
+	MajoritySync command.MajoritySync
+}
+
+// setMajoritySync reports whether the shard now has the stage.
+func (s *State) setMajoritySync(next command.MajoritySync) bool {
+	if next.MayFollow(s.MajoritySync) {
+		s.MajoritySync = next
+	}
+	return s.MajoritySync == next
 }
 
 // LastLeader names the leader that proposed the most recently applied entry, and that leader's term. The ID comes
@@ -73,19 +86,22 @@ type LastLeader struct {
 }
 
 func (s State) encode() []byte {
-	if freezes := s.Freezes; freezes != "" {
-		s.Freezes = ""
-		b := binary.AppendUvarint([]byte{StateFormat}, uint64(len(freezes)))
-		return append(append(b, freezes...), s.encode()...)
+	b := make([]byte, 0, 2+stateBytes)
+	if s.MajoritySync != command.MajorityOff {
+		b = append(b, majorityStateFormat, byte(s.MajoritySync))
 	}
-	b := make([]byte, 0, stateBytes)
+	if s.Freezes != "" {
+		b = binary.AppendUvarint(append(b, frozenStateFormat), uint64(len(s.Freezes)))
+		b = append(b, s.Freezes...)
+	}
+	formatAt := len(b)
 	b = append(b, 6)
 	b = binary.LittleEndian.AppendUint32(b, s.Generation)
 	for _, v := range []uint64{s.Applied.Index, s.Applied.Term, s.Sequence, s.Time, s.LastLeader.Term, uint64(s.LastLeader.Leader)} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	if s.Level <= level.First {
-		b[0] = 2
+		b[formatAt] = 2
 		return b
 	}
 	b = binary.LittleEndian.AppendUint64(b, s.VersionBase)
@@ -97,15 +113,15 @@ func (s State) encode() []byte {
 		}
 		b = append(b, s.Gates...)
 	case r != TimeReset{}:
-		b[0] = 5
+		b[formatAt] = 5
 		for _, v := range []uint64{r.FromMs, r.ToMs, r.Version} {
 			b = binary.LittleEndian.AppendUint64(b, v)
 		}
 	case s.Mode == command.Mode{}:
-		b[0] = 3
+		b[formatAt] = 3
 		return b
 	default:
-		b[0] = 4
+		b[formatAt] = 4
 	}
 	return s.Mode.AppendTo(b)
 }
@@ -114,7 +130,10 @@ func parseState(b []byte) (State, error) {
 	if err := keys.CheckFormat(b, StateFormat); err != nil {
 		return State{}, fmt.Errorf("state: %w", err)
 	}
-	if b[0] == StateFormat {
+	switch b[0] {
+	case majorityStateFormat:
+		return parseMajorityState(b)
+	case frozenStateFormat:
 		return parseFrozenState(b)
 	}
 	want := [...]int{1: stateBytes1, 2: stateBytes2, 3: stateBytes, 4: stateBytes, 5: stateBytes5, 6: stateBytes6}[b[0]]
@@ -157,10 +176,23 @@ func parseState(b []byte) (State, error) {
 	return s, level.Check("this store", level.Newest, s.Level)
 }
 
+func parseMajorityState(b []byte) (State, error) {
+	if len(b) < 3 || b[2] >= majorityStateFormat {
+		return State{}, errors.New("state: nothing valid follows the majority sync")
+	}
+	stage := command.MajoritySync(b[1])
+	if stage != command.MajorityOn && stage != command.MajorityEnding {
+		return State{}, fmt.Errorf("state: the majority sync is malformed: %v", stage)
+	}
+	s, err := parseState(b[2:])
+	s.MajoritySync = stage
+	return s, err
+}
+
 func parseFrozenState(b []byte) (State, error) {
 	r := parser{rest: b[1:]}
 	freezes, err := command.ParseFreezes(r.bytes())
-	if err != nil || r.short || freezes == "" || len(r.rest) == 0 || r.rest[0] == StateFormat {
+	if err != nil || r.short || freezes == "" || len(r.rest) == 0 || r.rest[0] >= frozenStateFormat {
 		return State{}, errors.New("state: the freezes are malformed")
 	}
 	s, err := parseState(r.rest)

@@ -74,6 +74,8 @@ var shardExamples = map[command.Kind]command.Command{
 
 	command.FeedKeepValues: {Number: 1},
 	command.FeedTrimValues: {Number: 1},
+
+	command.SetMajoritySync: {Number: int64(command.MajorityOn)},
 }
 
 const farFutureMs = 1 << 50
