@@ -35,6 +35,9 @@ func (r *Replica) Change(c Change) error {
 	case r.demoted(c.Changes):
 		return errors.New("cannot demote the leader: transfer leadership first")
 	}
+	if err := r.checkSettledChange(c.Changes); err != nil {
+		return err
+	}
 	// Do a dry run of the change before proposing it. Otherwise an impossible change could commit, and would then
 	// cause a fault on every replica.
 	entry := raftmsg.Entry{Type: raftpb.EntryConfChangeV2, Data: change.Marshal(), Index: r.applied + 1}
@@ -45,6 +48,27 @@ func (r *Replica) Change(c Change) error {
 		return errors.New("another change is in progress")
 	}
 	r.propose(change)
+	return nil
+}
+
+// checkSettledChange keeps the voters from moving more than one step beyond what a majority's disks know (R93). Three
+// voters could otherwise shrink to one, which acknowledges alone while a recovery still trusts the other two.
+func (r *Replica) checkSettledChange(changes []raftmsg.ConfChangeSingle) error {
+	leaving, joining := 0, 0
+	for _, c := range changes {
+		switch votes := r.conf.Votes(ident.PeerID(c.NodeID)); {
+		case votes && c.Type != raftpb.ConfChangeAddNode:
+			leaving++
+		case !votes && c.Type == raftpb.ConfChangeAddNode:
+			joining++
+		}
+	}
+	switch {
+	case leaving > 1 || joining > 1:
+		return errors.New("voters join and leave one at a time")
+	case r.syncLag.Required() && r.syncLag.Synced() < r.conf.Index:
+		return errors.New("a majority has not yet synced the previous change")
+	}
 	return nil
 }
 

@@ -54,6 +54,17 @@ func (n *commitUpdates) hold(m Message) bool {
 	return true
 }
 
+// take removes and returns the delayed append for a peer, if its commit index is above the given one.
+func (n *commitUpdates) take(peer, above uint64) (m Message, found bool) {
+	i := slices.IndexFunc(n.held, func(h heldAppend) bool { return h.To == peer && h.Commit > above })
+	if i < 0 {
+		return m, false
+	}
+	m = n.held[i].Message
+	n.held = slices.Delete(n.held, i, i+1)
+	return m, true
+}
+
 func supersedes(m, held *Message) bool {
 	if m.To != held.To || m.Commit < held.Commit {
 		return false

@@ -36,6 +36,9 @@ type Config struct {
 	// Quickest remembers which followers respond first, so that a read round need not go to all followers. If it is
 	// nil, every read round goes to all of them. The replicas of a worker share one QuickestStores.
 	Quickest *QuickestStores
+	// AwaitsMajority reports whether a leader must hold responses until their entries are settled (R93). The default
+	// returns false.
+	AwaitsMajority func() bool
 	// StoreConditions returns what is known to be wrong with another store. It may be nil.
 	StoreConditions func(ident.StoreID) fitness.Conditions
 	Lease           LeaseConfig
@@ -55,6 +58,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.HistoryID == nil {
 		c.HistoryID = func() uint32 { return 0 }
+	}
+	if c.AwaitsMajority == nil {
+		c.AwaitsMajority = func() bool { return false }
 	}
 	if c.Log == nil {
 		c.Log = discardLogger{}

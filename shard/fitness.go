@@ -90,8 +90,7 @@ func (f *Fitness) of(follower ident.PeerID) fitness.Conditions {
 }
 
 // NeedsFrozenVoter reports whether a frozen voter keeps writes from being synced on a majority of disks. A frozen
-// voter syncs nothing until its data is rebuilt. If the result is true, the leader must stop waiting for a majority
-// to sync. Otherwise all writes would stall until the rebuild ends (R73).
+// voter syncs nothing until its data is rebuilt. If the result is true, no new write can settle until then (R73).
 func (f *Fitness) NeedsFrozenVoter() bool {
 	r := f.replica
 	if len(f.followers) == 0 {

@@ -25,6 +25,7 @@ func (r *Replica) follow(leader ident.PeerID) {
 func (r *Replica) lead(term uint64) {
 	r.leaderTerm = term
 	r.lease.begin()
+	r.syncLag.begin()
 }
 
 // checkTerm makes a leader step down, and fail its pending requests, if Raft has moved to a new term.
@@ -48,6 +49,7 @@ func (r *Replica) stepDown() {
 	r.fitness.followers = nil
 	r.receivers = roundReceivers{}
 	r.splitting = splitting{}
+	r.syncLag.requests = syncRequests{}
 	r.lease.end()
 	r.departure.ticks, r.departure.pauseTicks, r.departure.target = 0, 0, 0
 	r.writes.abandon(r.lost(), r.notLeader())
@@ -57,6 +59,7 @@ func (r *Replica) stepDown() {
 // Close fails all pending requests.
 func (r *Replica) Close(why *kvpb.ErrorDetail) {
 	r.leaderTerm = 0
+	r.syncLag.requests = syncRequests{}
 	r.lease.end()
 	r.writes.abandon(r.lost(), why)
 	r.reads.abandon(why)

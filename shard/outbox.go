@@ -41,6 +41,9 @@ type Message struct {
 	Shard      ident.ShardID
 	Generation uint32
 	raftmsg.Message
+	// SyncTo, if not zero, asks a follower to apply and sync its log up to this index (R94). The Raft message then has
+	// only its sender and recipient.
+	SyncTo uint64
 }
 
 // Reply holds Raft responses that wait for a log write. Once the write is persisted, the store passes the Reply to

@@ -15,7 +15,7 @@ func (r *Replica) HasWork() bool {
 	}
 	return r.logTruncated || r.receiving.staged != nil || r.node.HasReady() || r.writes.wantEntry(r.leaderTerm) || r.wantRound() ||
 		r.reads.releasable(r.applied) || len(r.replies) > 0 || r.commitUpdates.due || r.receivers.due || r.firstEntryPending() ||
-		r.catchUps.hasLoadedEntries()
+		r.catchUps.hasLoadedEntries() || r.syncLag.requests.due
 }
 
 // Ready adds the replica's pending work to the Outbox. It first passes all queued input to Raft, and then distributes
@@ -62,12 +62,14 @@ func (r *Replica) Ready(out *Outbox) {
 	}
 	r.catchUps.sendLoadedEntries(out)
 	r.askSecondFollower(out)
+	r.syncLag.sendRequests(out)
 	out.Sends = r.commitUpdates.release(out.Sends)
 	r.releaseReads(out)
 }
 
 func (r *Replica) handleRaftOutput(out *Outbox) {
 	rd := r.node.Ready()
+	r.syncLag.noteEntries(rd.Entries)
 	for i := range rd.ReadStates {
 		r.reads.confirm(&rd.ReadStates[i])
 	}
@@ -185,6 +187,7 @@ func (r *Replica) send(m raftmsg.Message, out *Outbox) {
 	r.leaderSyncs.send(&message.Message, r.durable)
 	r.replicated.send(&message.Message)
 	r.syncLag.send(&message.Message)
+	r.syncLag.noteSent(&message.Message)
 	r.fitness.send(&message.Message)
 	out.Sends = append(out.Sends, message)
 }

@@ -128,7 +128,7 @@ func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf fs
 	r.spill = Spilling{replica: r}
 	r.catchUps = CatchUps{replica: r}
 	r.fitness = Fitness{replica: r}
-	r.syncLag = SyncLag{replica: r, reports: map[uint64]followerReport{}}
+	r.syncLag = SyncLag{replica: r, followers: map[uint64]followerSyncs{}}
 	r.reads = newReads(c.ElectionTicks)
 	r.lease = newLeasing(c.Lease, c.ElectionTicks)
 	r.votes = votes{recorded: log.HardState(), silence: c.ElectionTicks}
@@ -188,6 +188,7 @@ func (r *Replica) Tick() {
 	r.receivers.tick(r.reads.inFlight.number != 0)
 	r.sending.tick()
 	r.catchUps.tick()
+	r.syncLag.tick()
 	r.maybeLeaveJoint()
 	r.departure.tick(r.config.ElectionTicks)
 	r.fitness.tick()

@@ -53,6 +53,9 @@ type Follower struct {
 // Leads reports whether the replica believes that it is the leader.
 func (r *Replica) Leads() bool { return r.leaderTerm != 0 }
 
+// LeaderTerm returns the term in which the replica leads, or 0.
+func (r *Replica) LeaderTerm() uint64 { return r.leaderTerm }
+
 // Identity returns the replica's shard, generation and ID.
 func (r *Replica) Identity() Identity { return Identity{r.shard, r.generation, r.id} }
 

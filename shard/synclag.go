@@ -11,109 +11,60 @@ import (
 	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
-// SyncLag measures how long acknowledged writes remain unsynced on a majority of the voters (R52). The leader may
-// answer a client before the followers have synced the write to disk. The leader's own copy always counts as synced.
-// An election does not reset the measurement.
+// SyncLag tells a leader how far its followers have applied and synced the log. An entry is settled once the leader and
+// a majority of the voters have done both (R93). A report is a fact about a replica's disk, so it outlasts elections.
 //
 // Followers report their synced index in Message.Commit, which Raft does not use in responses. They report their applied
-// index in Message.RejectHint, which Raft uses only in a rejection (R52a).
+// index in Message.RejectHint, which Raft uses only in a rejection (R52a). A follower that was asked for a sync also
+// reports it outside Raft (synclag_requests.go).
 type SyncLag struct {
-	replica *Replica
-	// The writes in "answered" were acknowledged to clients, but may not yet be synced to disk on a majority. The
-	// oldest come first.
-	answered []answeredWrites
-	// reports has what each follower has last reported.
-	reports map[uint64]followerReport
+	replica   *Replica
+	followers map[uint64]followerSyncs
+	requests  syncRequests
 }
 
-// followerReport holds log indexes of a follower's state machine.
-type followerReport struct{ applied, synced uint64 }
+// followerSyncs holds what a leader knows of one follower. All fields are log indexes.
+type followerSyncs struct {
+	// The follower has reported these.
+	applied, synced uint64
+	// asked is the index of the last request for a sync, and overdue that of the last one before the latest tick.
+	asked, overdue uint64
+	// commit is the highest commit index that the follower was sent since the latest tick.
+	commit uint64
+}
 
-// answeredWrites records when a range of log entries was acknowledged to clients. "index" is the last log index of
-// the range. firstMs is when its first entry was acknowledged, as read from Config.Elapsed.
-type answeredWrites struct{ index, firstMs uint64 }
-
-const (
-	// answeredStepMs is the precision with which SyncLag measures how long acknowledged writes remain unsynced. It
-	// may overestimate that time by this much.
-	answeredStepMs = 100
-	// maxAnswered limits the length of SyncLag.answered. Each item stands for 100 ms of writes, so the list covers over
-	// six seconds. When the list is full, new writes join the last item, and so seem older than they are.
-	maxAnswered = 64
-)
-
-// SyncLag returns the part of the replica that measures how long followers take to sync acknowledged writes to disk.
+// SyncLag returns the part of the replica that follows the syncs of the other replicas.
 func (r *Replica) SyncLag() *SyncLag { return &r.syncLag }
 
-// Answered must be called when the writes up to the given log index are acknowledged to their clients. It starts
-// measuring how long they remain unsynced.
-func (l *SyncLag) Answered(index uint64) {
-	now := l.replica.config.Elapsed()
-	if n := len(l.answered); n > 0 && now < l.answered[n-1].firstMs+answeredStepMs {
-		l.answered[n-1].index = index
-		return
-	}
-	l.forgetSynced()
-	if len(l.answered) == maxAnswered {
-		l.answered[maxAnswered-1].index = index
-		return
-	}
-	l.answered = append(l.answered, answeredWrites{index, now})
+// Synced returns the index up to which a leader's entries are settled.
+func (l *SyncLag) Synced() uint64 { return min(l.replica.durable, l.SyncedByFollowers()) }
+
+// SyncedByFollowers returns the index up to which the entries are settled as soon as the leader has synced them too.
+// It is never above the applied index, because a later entry could change the voters.
+func (l *SyncLag) SyncedByFollowers() uint64 {
+	return min(l.replica.applied, l.ofMajority(func(f followerSyncs) uint64 { return f.synced }))
 }
 
-// Exceeds reports whether the replica leads and has an overdue write. A write is overdue if it was answered more than
-// limitMs milliseconds ago, and no majority has synced it yet.
-func (l *SyncLag) Exceeds(limitMs, nowMs uint64) bool {
-	overdue := func() bool { return len(l.answered) > 0 && l.answered[0].firstMs+limitMs < nowMs }
-	if !overdue() || !l.replica.Leads() {
-		return false
-	}
-	l.forgetSynced()
-	return overdue()
-}
-
-// Pending reports whether the replica leads, and has answered a write that no majority has synced yet.
+// Pending reports whether the replica leads, and has applied an entry that too few followers have synced.
 func (l *SyncLag) Pending() bool {
-	if len(l.answered) == 0 || !l.replica.Leads() {
-		return false
-	}
-	l.forgetSynced()
-	return len(l.answered) > 0
-}
-
-// forgetSynced stops tracking the writes that a majority of the voters has synced to disk.
-func (l *SyncLag) forgetSynced() {
-	synced := l.syncedByMajority()
-	l.answered = slices.DeleteFunc(l.answered, func(a answeredWrites) bool { return a.index <= synced })
-}
-
-// Synced returns the index up to which a leader and a majority of its voters have synced the applied state.
-func (l *SyncLag) Synced() uint64 { return min(l.replica.durable, l.syncedByMajority()) }
-
-// AwaitsApplying reports whether a majority has yet to apply a write that was answered more than limitMs ago.
-func (l *SyncLag) AwaitsApplying(limitMs, nowMs uint64) bool {
-	applied := l.AppliedByMajority()
-	return slices.ContainsFunc(l.answered, func(a answeredWrites) bool { return a.index > applied && a.firstMs+limitMs < nowMs })
+	return l.replica.Leads() && l.SyncedByFollowers() < l.replica.applied
 }
 
 // AppliedByMajority returns the index up to which enough followers have applied the log to form a majority with their
 // leader.
 func (l *SyncLag) AppliedByMajority() uint64 {
-	return l.ofMajority(func(r followerReport) uint64 { return r.applied })
+	return l.ofMajority(func(f followerSyncs) uint64 { return f.applied })
 }
 
-func (l *SyncLag) syncedByMajority() uint64 {
-	return l.ofMajority(func(r followerReport) uint64 { return r.synced })
-}
-
-// ofMajority returns the highest index that a majority of the voters has reached. This replica has reached any index.
-func (l *SyncLag) ofMajority(index func(followerReport) uint64) uint64 {
-	voters := l.replica.conf.Voters
-	indexes := make([]uint64, len(voters))
-	for i, id := range voters {
-		indexes[i] = index(l.reports[id])
+// ofMajority returns the highest index that a majority of the incoming voters has reached. This replica has reached any
+// index, and a follower that has not reported has reached none.
+func (l *SyncLag) ofMajority(index func(followerSyncs) uint64) uint64 {
+	indexes := make([]uint64, 0, 7)
+	for _, id := range l.replica.conf.Voters {
 		if id == uint64(l.replica.id) {
-			indexes[i] = math.MaxUint64
+			indexes = append(indexes, math.MaxUint64)
+		} else {
+			indexes = append(indexes, index(l.followers[id]))
 		}
 	}
 	slices.Sort(indexes)
@@ -124,8 +75,8 @@ func isResponseToLeader(m *raftmsg.Message) bool {
 	return m.Type == raftpb.MsgAppResp || m.Type == raftpb.MsgHeartbeatResp
 }
 
-// The method "send" adds this follower's [followerReport] to a response to the leader. It stores each index plus 1,
-// because 0 means "not reported".
+// The method "send" adds this follower's indexes to a response to the leader. It stores each index plus 1, because 0
+// means "not reported".
 func (l *SyncLag) send(m *raftmsg.Message) {
 	if !isResponseToLeader(m) {
 		return
@@ -136,25 +87,30 @@ func (l *SyncLag) send(m *raftmsg.Message) {
 	}
 }
 
-// The method "receive" records the [followerReport] in a response.
+// The method "receive" records the indexes in a follower's response.
 func (l *SyncLag) receive(m *raftmsg.Message) {
-	if !isResponseToLeader(m) {
-		return
+	switch {
+	case !isResponseToLeader(m):
+	case m.Reject:
+		l.record(m.From, 0, reportedIndex(m.Commit))
+	default:
+		l.record(m.From, reportedIndex(m.RejectHint), reportedIndex(m.Commit))
 	}
-	report, known := l.reports[m.From]
+}
+
+// record never lowers an index. Reports overtake each other, and a replica that loses synced data takes a new ID (R39).
+func (l *SyncLag) record(follower, applied, synced uint64) {
+	f, known := l.followers[follower]
 	if !known {
 		l.forgetFormerMembers()
 	}
-	report.synced = reportedIndex(m.Commit)
-	if !m.Reject {
-		report.applied = reportedIndex(m.RejectHint)
-	}
-	l.reports[m.From] = report
+	f.applied, f.synced = max(f.applied, applied), max(f.synced, synced)
+	l.followers[follower] = f
 }
 
 func reportedIndex(field uint64) uint64 { return max(field, 1) - 1 }
 
 func (l *SyncLag) forgetFormerMembers() {
 	members := l.replica.conf.Members()
-	maps.DeleteFunc(l.reports, func(id uint64, _ followerReport) bool { return !slices.Contains(members, ident.PeerID(id)) })
+	maps.DeleteFunc(l.followers, func(id uint64, _ followerSyncs) bool { return !slices.Contains(members, ident.PeerID(id)) })
 }

@@ -8,16 +8,11 @@ import (
 	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
-// leaderOfFive has answered entry 10 at 0 ms and entry 20 at 500 ms.
+// leaderOfFive has applied entry 30.
 func leaderOfFive() *SyncLag {
-	now := uint64(0)
-	r := &Replica{id: 1, leaderTerm: 1}
+	r := &Replica{id: 1, leaderTerm: 1, applied: 30}
 	r.conf.Voters = []uint64{1, 2, 3, 4, 5}
-	r.config.Elapsed = func() uint64 { return now }
-	r.syncLag = SyncLag{replica: r, reports: map[uint64]followerReport{}}
-	r.syncLag.Answered(10)
-	now = 500
-	r.syncLag.Answered(20)
+	r.syncLag = SyncLag{replica: r, followers: map[uint64]followerSyncs{}}
 	return &r.syncLag
 }
 
@@ -27,26 +22,24 @@ func reportOf(follower, durable uint64) *raftmsg.Message {
 	return m
 }
 
-func TestTheSyncLagIsTheAgeOfTheOldestWriteThatAMajorityLacks(t *testing.T) {
+func TestOnlyTheReportsOfVotersSettleAnEntry(t *testing.T) {
 	for name, c := range map[string]struct {
 		reports []*raftmsg.Message
-		// exceededFrom is the first time at which a limit of 1,000 ms is exceeded; zero for never.
-		exceededFrom uint64
+		want    uint64
 	}{
-		"no reports":                {nil, 1001},
-		"one follower has synced":   {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 9)}, 1001},
-		"a learner does not count":  {[]*raftmsg.Message{reportOf(2, 20), reportOf(6, 20)}, 1001},
-		"two have synced the first": {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 19)}, 1501},
-		"two have synced all":       {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 20)}, 0},
+		"no reports":                   {nil, 0},
+		"one follower has synced":      {[]*raftmsg.Message{reportOf(2, 20)}, 0},
+		"a learner does not count":     {[]*raftmsg.Message{reportOf(2, 20), reportOf(6, 20)}, 0},
+		"the slower of two":            {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 19)}, 19},
+		"an old report is ignored":     {[]*raftmsg.Message{reportOf(2, 20), reportOf(3, 20), reportOf(3, 5)}, 20},
+		"both are ahead of the leader": {[]*raftmsg.Message{reportOf(2, 40), reportOf(3, 40)}, 30},
 	} {
 		lag := leaderOfFive()
 		for _, m := range c.reports {
 			lag.receive(m)
 		}
-		for _, now := range []uint64{1000, 1001, 1500, 1501, 9000} {
-			if got, want := lag.Exceeds(1000, now), c.exceededFrom != 0 && now >= c.exceededFrom; got != want {
-				t.Errorf("%s: at %d ms the limit is exceeded: %v, want %v", name, now, got, want)
-			}
+		if got := lag.SyncedByFollowers(); got != c.want || lag.Pending() != (c.want < 30) {
+			t.Errorf("%s: got %d, want %d; pending: %v", name, got, c.want, lag.Pending())
 		}
 	}
 }
@@ -62,8 +55,8 @@ func TestALeaderKnowsWhatAMajorityHasApplied(t *testing.T) {
 	}
 	want := func(why string, index uint64) {
 		t.Helper()
-		if got := lag.AppliedByMajority(); got != index || lag.AwaitsApplying(1000, 1200) != (index < 10) {
-			t.Errorf("%s: got %d, want %d, and the first write to be awaited below 10", why, got, index)
+		if got := lag.AppliedByMajority(); got != index {
+			t.Errorf("%s: got %d, want %d", why, got, index)
 		}
 	}
 	report(raftmsg.Message{Type: raftpb.MsgAppResp, From: 2}, 20)
@@ -73,18 +66,6 @@ func TestALeaderKnowsWhatAMajorityHasApplied(t *testing.T) {
 	want("a rejection reports nothing", 9)
 	report(raftmsg.Message{Type: raftpb.MsgAppResp, From: 4}, 25)
 	want("the slower of the quickest two", 20)
-}
-
-func TestOnlyALeaderHasASyncLagAndAnElectionDoesNotResetIt(t *testing.T) {
-	lag := leaderOfFive()
-	lag.replica.leaderTerm = 0
-	if lag.Exceeds(1000, 9000) {
-		t.Error("a follower must refuse writes because it does not lead")
-	}
-	lag.replica.leaderTerm = 3
-	if !lag.Exceeds(1000, 9000) {
-		t.Error("the writes of its earlier term are forgotten")
-	}
 }
 
 func TestAnIndexIsSyncedOnlyOnTheLeaderAndAMajority(t *testing.T) {

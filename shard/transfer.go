@@ -95,7 +95,7 @@ func (r *Replica) Departing() bool {
 // maybeTransfer does nothing during a joint configuration. The transfer would block the proposal that completes the
 // membership change (P-8).
 func (r *Replica) maybeTransfer() {
-	if !r.departure.transferring() || r.leaderTerm == 0 || r.conf.Joint() || r.writes.open() {
+	if !r.departure.transferring() || r.leaderTerm == 0 || r.conf.Joint() || r.writes.open() || r.syncLag.delaysTransfer() {
 		return
 	}
 	if now := r.node.BasicStatus(); now.RaftState != raft.StateLeader || now.LeadTransferee != raft.None {

@@ -115,6 +115,9 @@ func (r *Replica) proposeEntry() {
 			continue
 		}
 		r.writes.pending = append(r.writes.pending, inLog{h.First, proposals})
+		if slices.ContainsFunc(proposals, func(p *fsm.Proposal) bool { return p.Awaited }) {
+			r.syncLag.requests.awaitsNext = true
+		}
 	}
 }
 

@@ -239,6 +239,9 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 		if runs[i].run.Reconfigured() {
 			runs[i].replica.publishEnd(runs[i].replica.machine.Configuration().End)
 		}
+		if i+1 == len(runs) || runs[i+1].replica != runs[i].replica {
+			a.store.reportSync(runs[i].replica, states[i].Applied.Index, syncPoint{&a.unsynced, a.unsynced.committed.Load()})
+		}
 		machine := runs[i].replica.machine
 		events[i] = &applied{
 			replica: runs[i].replica, run: runs[i].run, state: states[i],
@@ -266,6 +269,7 @@ func (a *applier) fillBatch(p *progress) error {
 		h, run := p.applying(), &p.jobs[len(p.states)].run.Run
 		run.Flusher, run.Cache = a, a.cache
 		run.Pauser, run.PauseBytes, run.Stopwatch = a, pauseBatches*a.batchBytes, a
+		h.settling.add(a.unsynced.committed.Load()+1, run.Entries[len(run.Entries)-1].GetIndex(), a.store.config.Raft.Elapsed)
 		err := h.machine.Apply(run)
 		a.endJoin(h)
 		if errors.Is(err, engine.ErrDamaged) {
@@ -371,9 +375,6 @@ func (e *applied) handle(w *worker) {
 		return
 	}
 	e.replica.raft.Applied(&e.run, e.state.Applied)
-	if len(e.run.Bound) > 0 {
-		e.replica.raft.SyncLag().Answered(e.state.Applied.Index)
-	}
 	if e.run.Reconfigured() {
 		// Request a sync now. The placement driver lets a store leave the shard only once the membership change is
 		// synced.

@@ -9,7 +9,7 @@ import (
 // applyQueue holds a worker's committed entries and tasks until the applier has room for them, so that the worker
 // never blocks.
 //
-// The queue also delays a follower's entries on purpose, since only leaders answer clients. The delayed entries of
+// The queue also delays a follower's entries on purpose, unless its leader has asked for them. The delayed entries of
 // one replica are called a run, and are applied together. That saves engine writes: bookkeeping such as the applied
 // index and the clients' sessions is written at most once per run.
 //
@@ -20,7 +20,7 @@ type applyQueue struct {
 	// deferred lists the replicas whose committed entries are held back, because no client waits for them.
 	deferred      []*replicaHandle
 	bytes         int  // bytes is an upper bound on the total size of the unapplied entries of the replicas in "deferred".
-	leaderWasLast bool // the work that was last passed to the applier came from a leader
+	urgentWasLast bool // clients wait for the work that was last passed to the applier
 }
 
 // queueState says which list of the applyQueue a replica is in.
@@ -69,7 +69,7 @@ func (h *replicaHandle) runIsOverdue() bool {
 // A boundary entry (one that must be applied alone) is never deferred. Such an entry may complete a split, and
 // deferring it would delay the start of the child shards (S15).
 func (h *replicaHandle) mayDefer(j *job) bool {
-	return !j.isTask() && len(j.run.Bound) == 0 && !h.raft.Leads() && !j.run.Boundary()
+	return !j.isTask() && len(j.run.Bound) == 0 && !h.raft.Leads() && !j.run.Boundary() && !h.isAskedFor(j)
 }
 
 // submit passes a replica's queued entries and tasks to the applier. If the applier's queue is full, they wait in the
@@ -128,7 +128,7 @@ func (w *worker) submitBacklog() {
 		if !w.applier.tryEnqueue(h.unapplied[0]) {
 			return
 		}
-		f.leaderWasLast = h.raft.Leads()
+		f.urgentWasLast = h.isUrgent()
 		h.unapplied = slices.Delete(h.unapplied, 0, 1)
 		f.backlog = slices.Delete(f.backlog, at, at+1)
 		if len(h.unapplied) > 0 {
@@ -140,19 +140,21 @@ func (w *worker) submitBacklog() {
 }
 
 // next chooses the replica whose work goes to the applier next, and returns its index in the backlog. Clients wait
-// for leaders, so a leader may jump the line. After each leader comes the replica that has waited longest, so no
-// follower starves.
+// for leaders, and for followers that were asked to sync, so those may jump the line. After each of them comes the
+// replica that has waited longest, so no follower starves.
 //
 // A leader may not jump the line with more than maxUrgentBytes of entries. Otherwise the leaders on a slow store
 // would run at full speed, while its followers fell ever further behind.
 func (f *applyQueue) next() int {
-	if f.leaderWasLast {
+	if f.urgentWasLast {
 		return 0
 	}
 	return max(0, slices.IndexFunc(f.backlog, func(h *replicaHandle) bool {
-		return h.raft.Leads() && h.unapplied[0].run.Bytes() <= maxUrgentBytes
+		return h.isUrgent() && h.unapplied[0].run.Bytes() <= maxUrgentBytes
 	}))
 }
+
+func (h *replicaHandle) isUrgent() bool { return h.raft.Leads() || h.isAskedFor(&h.unapplied[0]) }
 
 // submitCommitted passes a replica's queued log entries to the applier, even if the applier's queue is full. The
 // replica may also have queued a task. That task and all entries behind it stay in h.unapplied.

@@ -154,9 +154,8 @@ type Config struct {
 	// using SyncOf. The placement driver may send other settings later.
 	Sync      SyncPolicy
 	SyncEvery time.Duration
-	// MaxSyncLag limits how far followers may fall behind with their syncs under SyncAlways. A write is acknowledged
-	// once the leader has synced it. If a majority has not synced it within MaxSyncLag, the leader refuses further
-	// writes (R52). Default 2 s. Followers usually need 0.3 s.
+	// MaxSyncLag is how long an entry may stay unsettled under SyncAlways before its leader refuses further writes (R52).
+	// Default 2 s.
 	MaxSyncLag time.Duration
 	// MaxInFlightBytes bounds the store's unanswered requests, and MaxShardBytes bounds the unanswered requests of
 	// one shard. The daemon derives both from --memory. Zero means 256 MiB and 64 MiB.

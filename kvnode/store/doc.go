@@ -16,7 +16,7 @@
 //	spiller          spiller.go        entries on the data disk       appends, trims and reads (spill.go)
 //	journal reader   journal_send.go   nothing                        other stores' requests for entries
 //	state syncer     store.go          fsync of the engine            a timer, syncNow
-//	response syncer  response_sync.go  fsync before responses         responses that depend on unsynced state
+//	response syncer  response_sync.go  fsync before responses         responses and reports of unsynced state
 //	ticker           ticks.go          Raft's time                    a timer
 //	watchdog         host_watchdog.go  the verdict on the disk        a timer
 //
@@ -95,7 +95,8 @@
 //	how long a cut pauses writes, or stays unused   config.go (CutPause, PinLifetime)
 //	a long op's pauses; the cost that is reported   applier_pause.go; cost.go
 //	which responses wait for a sync                 response_sync.go, response_unsynced.go
-//	a change of wal.sync; followers' lag in syncs   durability.go; shard/synclag.go
+//	which wait for a majority; its reports          response_held.go, settling*.go; shard/synclag*.go
+//	a change of wal.sync                            durability.go
 //	the store's own records                         kvnode/localspace
 //	which copies are deleted; how others are kept   internal/coverage; kept.go
 package store

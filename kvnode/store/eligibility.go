@@ -32,14 +32,11 @@ type workerEligibility struct {
 	better []ident.StoreID
 }
 
-// replicaEligibility tracks a leader's trouble with disks: its own disk hangs, or its followers sync late.
+// replicaEligibility tracks a leader whose disk hangs.
 type replicaEligibility struct {
 	// hungTicks counts the ticks for which the replica has led on a hung disk while a majority of voters had
 	// healthier disks.
 	hungTicks int
-	// syncLagWaived is set while the leader accepts writes although its followers' syncs lag by more than MaxSyncLag.
-	// The method waivesSyncLag sets it.
-	syncLagWaived bool
 }
 
 // tick compares the health of this store's disk with that of the other stores. If another disk is healthier, or this
@@ -77,7 +74,6 @@ func (e *workerEligibility) keepsLeadersAwake() bool { return e.store.skewed() |
 // has led on a hung disk.
 func (e *workerEligibility) tickReplica(h *replicaHandle) {
 	e.update(h)
-	h.eligibility.syncLagWaived = h.eligibility.syncLagWaived && h.raft.Fitness().NeedsFrozenVoter()
 	if h.raft.Leads() && e.hasWithdrawn(h) {
 		h.eligibility.hungTicks++
 	} else {
@@ -88,22 +84,6 @@ func (e *workerEligibility) tickReplica(h *replicaHandle) {
 // update tells a replica's shard.Fitness what currently makes the replica unfit to lead. It is called at each tick, and
 // after any change that must take effect sooner.
 func (e *workerEligibility) update(h *replicaHandle) { h.raft.Fitness().Set(e.of(h)) }
-
-// A leader normally refuses writes while its followers' syncs lag by more than MaxSyncLag (R52). waivesSyncLag
-// reports whether that limit is waived.
-//
-// The limit is waived while the group needs a frozen replica for its majority (R73). A frozen replica syncs nothing,
-// so writes would otherwise stop until its rebuild ends. At the start of a waiver, the store logs a warning and tells
-// the placement driver.
-func (e *workerEligibility) waivesSyncLag(h *replicaHandle) bool {
-	if !h.eligibility.syncLagWaived && h.raft.Fitness().NeedsFrozenVoter() {
-		h.eligibility.syncLagWaived = true
-		e.store.log.Warn("new writes reach the disks of only a minority until a damaged replica is rebuilt", "shard", h.shard)
-		h.publishStatus()
-		e.store.changed()
-	}
-	return h.eligibility.syncLagWaived
-}
 
 // of returns the conditions that make one of the worker's replicas unfit to lead.
 func (e *workerEligibility) of(h *replicaHandle) fitness.Conditions {

@@ -82,6 +82,9 @@ type replicaHandle struct {
 	freezes      atomic.Pointer[command.Freezes] // nil while there is none
 	majority     atomic.Uint32                   // a command.MajoritySync
 	end          atomic.Pointer[shardEnd]        // nil until the shard has ended in a split
+	// A leader uses "settling", and a follower "syncRequest". Both have locks of their own.
+	settling    settling
+	syncRequest syncRequest
 	// inFlight counts the bytes of unanswered requests.
 	inFlight atomic.Int64
 	// reportedBytes is the size of the replica's data as of the last report to the placement driver. The worker uses
@@ -99,14 +102,13 @@ type replicaHandle struct {
 // replicaStatus is a copy of a replica's state for reports.
 type replicaStatus struct {
 	shard.Status
-	rejoinReason  string
-	suspension    suspension // zero unless the replica is suspended
-	frozen        bool
-	syncLagWaived bool
+	rejoinReason string
+	suspension   suspension // zero unless the replica is suspended
+	frozen       bool
 }
 
 func (h *replicaHandle) publishStatus() {
-	status := &replicaStatus{Status: h.raft.Status(), rejoinReason: h.rejoinReason, frozen: h.isFrozen(), syncLagWaived: h.eligibility.syncLagWaived}
+	status := &replicaStatus{Status: h.raft.Status(), rejoinReason: h.rejoinReason, frozen: h.isFrozen()}
 	if h.suspended() {
 		status.suspension = h.repair.suspension
 	}

@@ -35,6 +35,9 @@ func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
 	var replica *cuts.Replica
 	if h != nil {
 		replica = h.cuts
+		if h.raft.Leads() {
+			r.pinning = h
+		}
 	}
 	w.cuts.Step(r.shard(), replica, cutStep{requestHost{r}, w, h, now}, r.Call.GetCutStep())
 }

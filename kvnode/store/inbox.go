@@ -31,10 +31,10 @@ import (
 //	spiller       spillRead
 //	other workers pageShared
 //	readers       expiryAwaited, leaseExpired
-//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, unsyncedGate, writeLocked,
+//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, writeLocked,
 //	              precedenceBegan, precedenceEnded, writeTimed, finishUnfinished
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
-//	any loop      callback
+//	any loop      callback, settlePoint
 //	reply budget  writeReserved
 //	snapshots     snapshotObsolete, snapshotSent, snapshotStaged
 type event interface{ handle(w *worker) }

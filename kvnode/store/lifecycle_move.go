@@ -114,6 +114,7 @@ func (e discard) handle(w *worker) {
 	w.store.log.Info("replica discarded", "shard", e.id, "replica", e.peer, "applied", h.appliedIndex.Load())
 	w.store.update(e.id, func(l *lifecycle) { w.store.become(l, phaseDropping) })
 	h.raft.Retire(w.store.noReplica(e.id))
+	h.settling.end()
 	w.touch(h) // Collect the replica's Raft output once more, which frees any snapshot that was received but not installed.
 	h.raft.Spilling().Clear()
 	delete(w.replicas, e.id)

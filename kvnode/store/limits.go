@@ -384,3 +384,11 @@ const (
 // A transaction in pieces may take piecedMemoryFactor times Config.MaxInFlightBytes, which is an eighth of --memory.
 // So may the parts of wide transactions together. The engine's batch and the memtable hold further copies of what it writes.
 const piecedMemoryFactor = 2
+
+// These limits concern the entries that a majority has not synced yet (R93).
+const (
+	// maxUnsettledRuns bounds a leader's list of them. Further runs join the last one, and so seem older than they are.
+	maxUnsettledRuns = 64
+	// maxUnhastenedMs is how long an entry for which no client waits is left to the followers' periodic syncs.
+	maxUnhastenedMs = 500
+)

@@ -47,36 +47,6 @@ func (w *worker) checkOverload(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 	return nil
 }
 
-// checkSyncLag refuses a write while the followers are too far behind with syncing to disk. Until they sync, an
-// acknowledged write is durable only on the leader's disk. The check keeps such writes from piling up (R52).
-func (w *worker) checkSyncLag(h *replicaHandle, r *Request, nowMs uint64) *kvpb.ErrorDetail {
-	s := w.store
-	if !s.Durability.rules.Load().boundsLag || r.isRead() {
-		return nil
-	}
-	limitMs := uint64(s.config.MaxSyncLag.Milliseconds())
-	if !h.raft.SyncLag().Exceeds(limitMs, nowMs) || w.eligibility.waivesSyncLag(h) || r.useReserve() {
-		return nil
-	}
-	// Wake the leader, in case it quiesced before a change of the durability settings turned this check on. A leader
-	// learns of its followers' syncs only through heartbeats. If it stayed quiesced, it would refuse writes forever.
-	w.touch(h)
-	s.metrics.syncLagRefusals.Inc()
-	if h.raft.SyncLag().AwaitsApplying(limitMs/2, nowMs) { // Applying then takes most of the time.
-		return busy(h.shard, 20, "most replicas of shard %v are far behind in applying its writes, because those take much work or the stores are slow "+
-			"or cut off; it accepts writes again when they have caught up", h.shard)
-	}
-	return busy(h.shard, 20, "most replicas of shard %v have not synced its writes for %v; it accepts writes again when their disks have caught up",
-		h.shard, s.config.MaxSyncLag)
-}
-
-// awaitsFollowerSyncs reports whether a leader must stay awake because it still needs heartbeats, which carry the
-// progress of disk syncs. That is so until its followers have reported its writes as synced, and until it has
-// announced its own synced index (R64).
-func (w *worker) awaitsFollowerSyncs(h *replicaHandle) bool {
-	return w.store.Durability.rules.Load().boundsLag && (h.raft.SyncLag().Pending() || h.raft.SyncLag().Unannounced())
-}
-
 // useReserve tries to admit a request despite a full queue, and reports whether it succeeded. Only a request that
 // ends a transaction qualifies, and it counts against maxReservedBytes (X8).
 //

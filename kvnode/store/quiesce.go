@@ -175,6 +175,7 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		w.eligibility.tickReplica(h)
 		w.repairs.tick(h)
 		h.raft.Tick()
+		w.settler.tick(h)
 		w.requestJoin(h)
 		h.upkeep.Tick()
 		w.pacer.tick(h)
@@ -216,7 +217,7 @@ func (w *worker) quiesceLeader(h *replicaHandle) bool {
 	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || h.upkeep.NeedsTicks() || h.hasOpenTxns() || w.eligibility.keepsLeadersAwake() {
 		return false
 	}
-	if w.awaitsFollowerSyncs(h) || w.gates.keepsAwake(h) || h.pacing.needsTicks() {
+	if w.settler.keepsAwake(h) || h.pacing.needsTicks() {
 		return false
 	}
 	rest, tell, ok := h.raft.TryQuiesce(after, w.isLive)

@@ -24,7 +24,7 @@ import (
 //     is granted, the leader may not have applied what earlier leaders acknowledged.
 //  2. Run does the reader's part, with the same code.
 //  3. Finish checks that the lease holds (R17), that the term has not changed (R12b), and that the result depends on
-//     no write that must be synced first (R14).
+//     no write that must be synced or settled first (R14, R93).
 //
 // A local read never waits and never fails. It declines instead, without any effect, and the router then passes the
 // request to Store.Submit. A local read uses only what the engine has in memory, and takes no lock that a worker
@@ -186,7 +186,8 @@ func (l *LocalRead) Finish() *kvpb.Response {
 		return nil
 	case !l.leader.lease.Holds(s.config.Boottime()), r.outlastedItsTerm():
 		return nil
-	case s.Durability.syncsAlways() && !r.syncPoint().reached():
+	}
+	if h, waits := r.hold(r.found); waits && !h.isDurable() {
 		return nil
 	}
 	if _, closed := r.closedGate(); closed {

@@ -95,7 +95,6 @@ func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 	if st.Leader == st.Peer {
 		r.ReadsServed, r.WritesServed = h.served.reads.Load(), h.served.writes.Load()
 		r.Txns = h.reportTxns()
-		r.SyncLagWaived = st.syncLagWaived
 	}
 	r.Peers = peers(&st.Conf)
 	r.Level = uint32(h.level.load())

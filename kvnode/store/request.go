@@ -50,6 +50,8 @@ type Request struct {
 	account *workAccount
 	// pin is set if the request reads a cut or a snapshot. It is the snapshot to read instead of the shard's current data.
 	pin *cuts.Pin
+	// pinning is the leader that a step of a cut has reached. Such a request has no "replica".
+	pinning *replicaHandle
 	// reserved is set if the request was admitted despite a full queue, and so counts against maxReservedBytes.
 	reserved bool
 	// A disk sync may wait briefly so that more writes can share it. expected is true while this write is one that
@@ -72,8 +74,8 @@ type Request struct {
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
 
-// respond sends a response that may depend on the applied state. With SyncAlways the response is held until that
-// state is synced (R14).
+// respond sends a response that may depend on the applied state. The response is held until that state is as durable as
+// the shard promises (R14, R93).
 func (r *Request) respond(response *kvpb.Response) {
 	if showsState(response) && r.outlastedItsTerm() {
 		r.refuse(r.deposed())
@@ -83,8 +85,8 @@ func (r *Request) respond(response *kvpb.Response) {
 		r.refuse(write.GateError(g, r.shard()))
 		return
 	}
-	if r.store.Durability.syncsAlways() {
-		r.store.responseSyncer.sendWhenSynced(r, response)
+	if h, waits := r.hold(response); waits {
+		r.store.responseSyncer.sendWhenDurable(&h)
 		return
 	}
 	r.send(response)
@@ -193,6 +195,7 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 			"write %d of the session says that those below %d are answered, itself included", s.Sequence, s.AnsweredBelow)
 	}
 	r.proposal = &fsm.Proposal{Command: c, Deadline: r.deadline, Done: writeDone, Owner: r}
+	r.proposal.Awaited = r.Call.GetTxnForget() == nil && !r.Call.GetTxnFinish().GetBackground()
 	return nil
 }
 
@@ -230,9 +233,8 @@ func writeDone(p *fsm.Proposal) {
 		return
 	}
 	response := responseOf(r, &p.Command, &p.Outcome)
-	if response.GetSetGate() != nil {
-		r.respondToGate(response)
-		return
+	if gate := response.GetSetGate(); gate != nil {
+		gate.Losses = r.replica.losses()
 	}
 	if mode := response.GetSetMode(); mode != nil {
 		mode.LossSigns = r.replica.lossSigns(p.Outcome.Time)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -10,13 +9,15 @@ import (
 
 	"github.com/miruvor/miruvor/internal/process/spare"
 	"github.com/miruvor/miruvor/kvnode/iowait"
+	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
 // responseSyncer holds responses back until the state that they depend on is durable. Under SyncAlways, it holds
 // every response that acknowledges or shows an unsynced write (R14). Under the other policies, it holds only the
-// responses to the steps of transactions (X22).
+// responses to the steps of transactions (X22). A response that must also be settled then goes on to its replica's
+// [settling]. A follower's reports wait for the same syncs (R94).
 //
 // One sync covers all responses that were queued before it began. That is because a write is in the engine's
 // write-ahead log before any request can see it. Appliers and other requests do not wait for the sync.
@@ -40,6 +41,8 @@ type responseSyncer struct {
 	store *Store
 	// held queues the responses that need a sync. The store's limit on unanswered requests bounds it.
 	held mailbox[heldResponse]
+	// reports shares the signal of "held". Each stems from a leader's request, or from an applied run.
+	reports mailbox[syncReport]
 	// coming counts the admitted writes that will need a sync, and are neither applied nor failed.
 	coming     atomic.Int64
 	noneComing signal
@@ -55,20 +58,14 @@ type responseSyncer struct {
 
 	// The response syncer's goroutine owns the fields below.
 	waiting, spare []heldResponse
-}
-
-type heldResponse struct {
-	request  *Request
-	response *kvpb.Response
-	needs    syncPoint
-	// dueMs is the deadline for starting the sync that this response needs, on the store's monotonic clock. Zero
-	// means at once. Only a TxnFinish for which no client waits has a later deadline, so that it can share another
-	// sync.
-	dueMs uint64
+	reporting      []syncReport
+	envelopes      []transport.Envelope
 }
 
 func newResponseSyncer(s *Store) *responseSyncer {
-	return &responseSyncer{store: s, held: newMailbox[heldResponse](), noneComing: newSignal()}
+	t := &responseSyncer{store: s, held: newMailbox[heldResponse](), noneComing: newSignal()}
+	t.reports.signal = t.held.signal
+	return t
 }
 
 // SetTxnSync sets whether the store syncs each step of a cross-shard transaction to disk before it answers that step.
@@ -92,24 +89,27 @@ func (t *responseSyncer) respondToStep(r *Request, response *kvpb.Response) {
 		r.respond(response)
 		return
 	}
-	t.sendWhenSynced(r, response)
+	h, _ := r.hold(response)
+	t.sendWhenDurable(&h)
 }
 
-// sendWhenSynced sends a response at once, unless it may depend on a write that is not synced.
-func (t *responseSyncer) sendWhenSynced(r *Request, response *kvpb.Response) {
-	needs := r.syncPoint()
-	// Send the response at once if its writes are synced. A TxnForget needs no sync at all, because losing it is
-	// harmless. It only deletes the commit record of a finished transaction. If a power failure brings the record
-	// back, a router sends TxnForget again (X9).
-	if needs.reached() || response.GetTxnForget() != nil {
-		r.send(response)
-		return
-	}
-	h := heldResponse{request: r, response: response, needs: needs}
-	if r.Call.GetTxnFinish().GetBackground() {
+// sendWhenDurable sends a response at once, unless it may depend on a write that is not synced or not settled.
+func (t *responseSyncer) sendWhenDurable(h *heldResponse) {
+	switch r := h.request; {
+	// A TxnForget needs no sync at all, because losing it is harmless. It only deletes the commit record of a finished
+	// transaction. If a power failure brings the record back, a router sends TxnForget again (X9).
+	case h.response.GetTxnForget() != nil:
+		r.send(h.response)
+	case h.needs.reached():
+		h.requestSyncs()
+		h.sendWhenSettled()
+	case r.Call.GetTxnFinish().GetBackground():
 		h.dueMs = t.store.config.Raft.Elapsed() + maxBackgroundWaitMs
+		t.held.post(*h)
+	default:
+		h.requestSyncs()
+		t.held.post(*h)
 	}
-	t.held.post(h)
 }
 
 // tick wakes the response syncer if it holds responses whose sync has been put off. By now, the periodic sync may
@@ -161,43 +161,43 @@ func (t *responseSyncer) gather(limit <-chan time.Time) {
 // its deadline, runOnce syncs the engine, and sends them all.
 func (t *responseSyncer) runOnce() { t.respondBy(t.store.config.Raft.Elapsed()) }
 
-// flush syncs and sends all waiting responses. It is called at shutdown, after the response syncer's goroutine has
-// ended.
+// flush syncs for all waiting responses, and sends those that are settled. It is called at shutdown, after the response
+// syncer's goroutine has ended.
 func (t *responseSyncer) flush() { t.respondBy(math.MaxUint64) }
 
-// respondBy sends the waiting responses whose writes are durable. If the deadline (dueMs) of any other response is at
-// or before nowMs, respondBy syncs and sends the rest too.
+// respondBy passes on the waiting responses whose writes are durable. If a report needs a sync, or the deadline (dueMs)
+// of any other response is at or before nowMs, respondBy syncs and passes on the rest too.
 func (t *responseSyncer) respondBy(nowMs uint64) {
-	t.spare = t.held.drain(t.spare)
+	t.spare, t.reporting = t.held.drain(t.spare), t.reports.drain(t.reporting)
 	t.waiting = sendSynced(append(t.waiting, t.spare...))
 	clear(t.spare) // Drop the references, so that an idle store does not keep the responses in memory.
-	if slices.ContainsFunc(t.waiting, func(h heldResponse) bool { return h.dueMs <= nowMs }) {
-		t.syncAndSend(t.waiting)
+	switch {
+	case !slices.ContainsFunc(t.waiting, func(h heldResponse) bool { return h.dueMs <= nowMs }) &&
+		!slices.ContainsFunc(t.reporting, func(r syncReport) bool { return !r.needs.reached() }):
+		t.sendReports(t.reporting)
+	case t.sync():
+		t.sendReports(t.reporting)
+		for i := range t.waiting {
+			t.waiting[i].sendWhenSettled()
+		}
 		t.waiting = spare.Reset(t.waiting)
+	default:
+		abandonAtStop(t.waiting)
+		t.waiting = nil
 	}
 	t.awaitsTick.Store(len(t.waiting) > 0)
 }
 
-func (t *responseSyncer) syncAndSend(held []heldResponse) {
-	if !t.sync() {
-		t.abandon(held)
-		return
-	}
-	for _, h := range held {
-		h.request.send(h.response)
-	}
-}
-
-// sendSynced sends the responses whose writes are already durable, and returns the others. Even a newly queued
+// sendSynced passes on the responses whose writes are already durable, and returns the others. Even a newly queued
 // response may be ready. A sync that covers its write may have finished while the response was in the queue.
 func sendSynced(held []heldResponse) []heldResponse {
 	waiting := held[:0]
-	for _, h := range held {
-		if h.needs.reached() {
-			h.request.send(h.response)
-			continue
+	for i := range held {
+		if h := &held[i]; h.needs.reached() {
+			h.sendWhenSettled()
+		} else {
+			waiting = append(waiting, *h)
 		}
-		waiting = append(waiting, h)
 	}
 	clear(held[len(waiting):])
 	return waiting
@@ -231,23 +231,13 @@ func (t *responseSyncer) sync() bool {
 	return true
 }
 
-// abandon fails the held requests when the sync that they wait for will never happen. A read is refused. A write gets
-// an error which says that its outcome is unknown.
-func (t *responseSyncer) abandon(held []heldResponse) {
-	id := t.store.config.Store
-	for _, h := range held {
-		r := h.request
-		if r.isRead() {
-			r.refuse(t.store.shuttingDown(r.shard()))
-			continue
-		}
-		r.refuse(&kvpb.ErrorDetail{
-			Kind: kvpb.Kind_KIND_UNKNOWN, Reason: kvpb.Reason_REASON_LEADERSHIP_LOST, Shard: uint64(r.shard()), Store: uint64(id),
-			Message: fmt.Sprintf("store %v stopped before it had synced the write; it may yet take effect", id),
-		})
+// abandonAtStop fails held requests because the sync that they wait for will never happen.
+func abandonAtStop(held []heldResponse) {
+	for i := range held {
+		held[i].abandon(kvpb.Reason_REASON_SHUTTING_DOWN)
 	}
 }
 
 // close fails the requests whose responses still wait for a sync. It is called after the response syncer's goroutine
 // has ended.
-func (t *responseSyncer) close() { t.abandon(slices.Concat(t.waiting, t.held.drain(nil))) }
+func (t *responseSyncer) close() { abandonAtStop(slices.Concat(t.waiting, t.held.drain(nil))) }

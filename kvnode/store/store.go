@@ -381,6 +381,7 @@ func (w *worker) close() {
 	for _, h := range w.byShard {
 		abandon(w.drainQueue(h))
 		h.raft.Close(w.store.shuttingDown(h.shard))
+		h.settling.end()
 		w.txns.closeReplica(h, w.store.shuttingDown(h.shard))
 		h.pacing.refuseAll(w.store.shuttingDown(h.shard))
 		h.machine.Close()
@@ -389,7 +390,6 @@ func (w *worker) close() {
 	w.feed.Close()
 	w.waits.Close()
 	w.termChecks.close()
-	w.gates.close()
 	// w.cuts.Close asks the applier to release the backup snapshots, so it must run before the applier is closed.
 	w.cuts.Close()
 	w.submitReads() // Move the pending reads to the readers' queue, where Store.release refuses them.

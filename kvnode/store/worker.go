@@ -70,7 +70,7 @@ type worker struct {
 	eviction   workerEviction
 	journal    workerJournal
 	acks       workerAcknowledgements
-	gates      workerGates
+	settler    workerSettler
 	pacer      workerPacer
 
 	// leaderships counts the leaderships that the worker has yet to transfer before the store stops.
@@ -105,7 +105,7 @@ func newWorker(s *Store, index int) *worker {
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.journal = workerSplits{f}, workerJournal{feature: f}
 	w.acks = workerAcknowledgements{feature: f}
-	w.gates, w.pacer = workerGates{feature: f}, workerPacer{f}
+	w.settler, w.pacer = workerSettler{feature: f}, workerPacer{f}
 	w.eligibility = workerEligibility{feature: f}
 	return w
 }
@@ -113,6 +113,7 @@ func newWorker(s *Store, index int) *worker {
 func (w *worker) raftConfig(h *replicaHandle) shard.Config {
 	c := w.store.config.Raft
 	c.HistoryID = func() uint32 { return w.store.historyIDOf(h) }
+	c.AwaitsMajority = func() bool { return w.store.awaitsMajority(h) }
 	c.Quickest = &w.quickest
 	c.StoreConditions = w.eligibility.ofStore
 	return c
@@ -180,7 +181,6 @@ func (w *worker) tick() {
 	w.upkeep.Tick(w.ticks)
 	w.eviction.tick()
 	w.acks.tick()
-	w.gates.tick()
 	w.txns.announceAbandoned()
 	w.store.responseSyncer.tick()
 }
@@ -217,6 +217,14 @@ func (w *worker) step(messages []transport.Envelope) {
 		h := w.replicas[m.Shard]
 		if h == nil || !h.permitted {
 			w.store.metrics.strayMessages.Inc()
+			continue
+		}
+		if m.SyncTo != 0 {
+			w.receiveSyncRequest(h, m)
+			continue
+		}
+		if m.SyncedTo != 0 {
+			w.settler.receiveReport(h, m)
 			continue
 		}
 		if len(m.Message.Entries) > 0 && !w.room.admitAppend(h, &m.Message) {
@@ -283,6 +291,7 @@ func (w *worker) collect() bool {
 		}
 		h.touched = false
 		h.raft.Ready(&w.out)
+		w.settler.review(h)
 		if h.txns.waiting() {
 			w.txns.review(h)
 		}
@@ -338,7 +347,7 @@ func (w *worker) dispatch() {
 		o := w.outgoing(to.Store())
 		o.envelopes = append(o.envelopes, transport.Envelope{
 			Shard: m.Shard, Generation: m.Generation,
-			From: ident.PeerID(m.From), To: to, Message: m.Message,
+			From: ident.PeerID(m.From), To: to, Message: m.Message, SyncTo: m.SyncTo,
 		})
 		if carriesClock(&m.Message) {
 			e := &o.envelopes[len(o.envelopes)-1]
@@ -389,51 +398,4 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 		w.bySend = append(w.bySend, o)
 	}
 	return o
-}
-
-// confirm is called when Raft allows a read to be served, for example after a ReadIndex round. It stores the shard's
-// current time in the request. A transactional read also gets the shard's version. confirm then checks whether the
-// read must wait for transaction locks (X6).
-func (w *worker) confirm(q *shard.Read) {
-	r := q.Owner.(*Request)
-	// If the request belongs to a cut, send the prepared response in r.found. Such a request was only waiting for Raft
-	// to confirm that this replica still leads.
-	if r.isOfCut() {
-		r.respond(r.found)
-		return
-	}
-	h := r.replica
-	if h.end.Load() != nil { // If the shard has split, its children may have newer values than this replica (S13).
-		r.refuse(h.ended())
-		return
-	}
-	if r.page != nil {
-		r.page.Confirmed()
-		return
-	}
-	r.at = h.readTime(r.at).of(r.Call)
-	if r.txnRead != nil {
-		*r.txnRead = txnRead{version: h.version.Load(), locks: h.locks}
-	}
-	r.stamp = newPageStamp(h, r.Call.GetScanPage())
-	if !h.locks.Locked() || !w.locks.holdRead(r) {
-		w.retainView(r)
-	}
-}
-
-// retainView gives a read its own reference to the replica's data, which keeps the data readable until the read ends
-// (R33). It then queues the read for submitReads.
-func (w *worker) retainView(r *Request) {
-	r.replica.view.Retain()
-	r.read.View = r.replica.view
-	w.confirmed = append(w.confirmed, r)
-}
-
-// submitReads hands the reads that are ready to be served to the reader goroutines.
-func (w *worker) submitReads() {
-	if len(w.confirmed) == 0 {
-		return
-	}
-	w.store.readers.jobs.post(w.confirmed...)
-	w.confirmed = spare.Reset(w.confirmed)
 }

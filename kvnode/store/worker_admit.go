@@ -84,7 +84,7 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 		w.store.load.overloads.Add(1)
 		return d
 	}
-	if d := w.checkSyncLag(h, r, now); d != nil {
+	if d := w.settler.checkWrite(h, r, now); d != nil {
 		return d
 	}
 	if d := h.checkStamp(r); d != nil {

@@ -79,6 +79,10 @@ func readEnvelope(from []byte, e *Envelope) error {
 			e.Stamp = v.number
 		case envelopeEcho:
 			e.Echo = v.number
+		case envelopeSyncTo:
+			e.SyncTo = v.number
+		case envelopeSyncedTo:
+			e.SyncedTo = v.number
 		case envelopeTermCheck:
 			e.TermCheck = &peerpb.TermCheck{}
 			return readTermCheck(v.bytes, e.TermCheck)

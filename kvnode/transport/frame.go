@@ -37,6 +37,8 @@ const (
 	envelopeAgreedTime = 34<<3 | uint64(protowire.VarintType)
 	envelopeStamp      = 35<<3 | uint64(protowire.VarintType)
 	envelopeEcho       = 36<<3 | uint64(protowire.VarintType)
+	envelopeSyncTo     = 37<<3 | uint64(protowire.VarintType)
+	envelopeSyncedTo   = 38<<3 | uint64(protowire.VarintType)
 	envelopeJournal    = 20<<3 | uint64(protowire.BytesType)
 )
 
@@ -44,7 +46,8 @@ const (
 const frameOverhead = 16
 
 func sendable(e *Envelope) bool {
-	return e.Join || e.Want || e.Quiesce || e.Nonce != 0 || e.TermCheck != nil || e.Journal != nil || sendableType(e.Message.Type)
+	return e.Join || e.Want || e.Quiesce || e.Nonce != 0 || e.TermCheck != nil || e.Journal != nil || e.SyncTo != 0 || e.SyncedTo != 0 ||
+		sendableType(e.Message.Type)
 }
 
 // sendableType reports whether a type of Raft message may be sent to another store. The other types are local to a
@@ -97,6 +100,8 @@ func putEnvelope(to []byte, end int, e *Envelope) (start int, err error) {
 	if e.ChecksTerms {
 		at = putNumber(to, at, envelopeChecksTerms, 1)
 	}
+	at = putWideNumber(to, at, envelopeSyncedTo, e.SyncedTo)
+	at = putWideNumber(to, at, envelopeSyncTo, e.SyncTo)
 	at = putWideNumber(to, at, envelopeEcho, e.Echo)
 	at = putWideNumber(to, at, envelopeStamp, e.Stamp)
 	at = putWideNumber(to, at, envelopeAgreedTime, e.AgreedTime)
@@ -179,6 +184,7 @@ func sizeOf(e *Envelope) int {
 		inner += sizeNumber(1)
 	}
 	inner += sizeWideNumber(e.Echo) + sizeWideNumber(e.Stamp) + sizeWideNumber(e.AgreedTime) + sizeWideNumber(uint64(e.Room))
+	inner += sizeWideNumber(e.SyncTo) + sizeWideNumber(e.SyncedTo)
 	for _, store := range e.Dead {
 		inner += sizeNumber(uint64(store))
 	}

@@ -514,7 +514,11 @@ type Envelope struct {
 	// With nonce: how much room the sender's data disk has.
 	Room DiskRoom `protobuf:"varint,16,opt,name=room,proto3,enum=miruvor.peer.v1.DiskRoom" json:"room,omitempty"`
 	// With want: entries would do instead of a snapshot. Without: the response, with those entries.
-	Journal       *Journal `protobuf:"bytes,20,opt,name=journal,proto3" json:"journal,omitempty"`
+	Journal *Journal `protobuf:"bytes,20,opt,name=journal,proto3" json:"journal,omitempty"`
+	// Instead of a message, if not zero: the leader `from` asks `to` to apply and sync its log up to this index.
+	SyncTo uint64 `protobuf:"varint,37,opt,name=sync_to,json=syncTo,proto3" json:"sync_to,omitempty"`
+	// Instead of a message, if not zero: `from` has applied and synced its log up to this index.
+	SyncedTo      uint64 `protobuf:"varint,38,opt,name=synced_to,json=syncedTo,proto3" json:"synced_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -687,6 +691,20 @@ func (x *Envelope) GetJournal() *Journal {
 		return x.Journal
 	}
 	return nil
+}
+
+func (x *Envelope) GetSyncTo() uint64 {
+	if x != nil {
+		return x.SyncTo
+	}
+	return 0
+}
+
+func (x *Envelope) GetSyncedTo() uint64 {
+	if x != nil {
+		return x.SyncedTo
+	}
+	return 0
 }
 
 // TermCheck confirms the leaders of many shards at once, for reads. A question lists replicas of
@@ -1236,7 +1254,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\aRefused\x122\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\x123\n" +
 	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\x122\n" +
-	"\awitness\x18\x03 \x01(\v2\x18.miruvor.peer.v1.WelcomeR\awitness\"\xe5\x04\n" +
+	"\awitness\x18\x03 \x01(\v2\x18.miruvor.peer.v1.WelcomeR\awitness\"\x9b\x05\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -1262,7 +1280,9 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x0fsynced_sequence\x18\x0e \x01(\x04R\x0esyncedSequence\x12.\n" +
 	"\x04disk\x18\x0f \x01(\x0e2\x1a.miruvor.peer.v1.DiskStateR\x04disk\x12-\n" +
 	"\x04room\x18\x10 \x01(\x0e2\x19.miruvor.peer.v1.DiskRoomR\x04room\x122\n" +
-	"\ajournal\x18\x14 \x01(\v2\x18.miruvor.peer.v1.JournalR\ajournal\"\xc3\x01\n" +
+	"\ajournal\x18\x14 \x01(\v2\x18.miruvor.peer.v1.JournalR\ajournal\x12\x17\n" +
+	"\async_to\x18% \x01(\x04R\x06syncTo\x12\x1b\n" +
+	"\tsynced_to\x18& \x01(\x04R\bsyncedTo\"\xc3\x01\n" +
 	"\tTermCheck\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\x04R\x05round\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12 \n" +

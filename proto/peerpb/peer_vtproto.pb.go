@@ -318,6 +318,20 @@ func (m *Envelope) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SyncedTo != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SyncedTo))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xb0
+	}
+	if m.SyncTo != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SyncTo))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xa8
+	}
 	if m.Echo != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Echo))
 		i--
@@ -1097,6 +1111,12 @@ func (m *Envelope) SizeVT() (n int) {
 	}
 	if m.Echo != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.Echo))
+	}
+	if m.SyncTo != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.SyncTo))
+	}
+	if m.SyncedTo != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.SyncedTo))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2457,6 +2477,44 @@ func (m *Envelope) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Echo |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 37:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SyncTo", wireType)
+			}
+			m.SyncTo = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SyncTo |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 38:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SyncedTo", wireType)
+			}
+			m.SyncedTo = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SyncedTo |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
