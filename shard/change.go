@@ -108,12 +108,14 @@ func (r *Replica) RaiseFence(f command.Fence) {
 // changing reports whether the log holds a configuration change that is not applied yet.
 func (r *Replica) changing() bool { return r.confInLog > r.applied }
 
-// noteChanges records the configuration changes among newly appended entries. If a later leader overwrites such an
-// entry, the change still counts as pending until its index is applied.
+// noteChanges records the configuration changes and boundary entries among newly appended ones. If a later leader
+// overwrites such an entry, it still counts as pending until its index is applied.
 func (r *Replica) noteChanges(entries []*raftpb.Entry) {
 	for i := range entries {
 		if entries[i].GetType() != raftpb.EntryNormal {
 			r.confInLog = max(r.confInLog, entries[i].GetIndex())
+		} else if fsm.IsBoundary(entries[i]) {
+			r.boundaryInLog = max(r.boundaryInLog, entries[i].GetIndex())
 		}
 	}
 }

@@ -39,6 +39,8 @@ type Config struct {
 	// AwaitsMajority reports whether a leader must hold responses until their entries are settled (R93). The default
 	// returns false.
 	AwaitsMajority func() bool
+	// LogInMemory says that an entry is persisted before any message with it is sent, as commitEarly requires.
+	LogInMemory bool
 	// StoreConditions returns what is known to be wrong with another store. It may be nil.
 	StoreConditions func(ident.StoreID) fitness.Conditions
 	Lease           LeaseConfig

@@ -26,7 +26,7 @@
 //	confirming a read; serving it, its batches      reads.go; kvnode/store/reader.go
 //	a lease's length and drift; its clock           lease.go; kvnode/store/lease.go
 //	the shard's time; the allowed clock skew        clock.go; kvnode/cmd/miruvor-kvnode/options.go
-//	settled entries; asking followers to sync       synclag.go; synclag_requests.go
+//	settled entries; asking followers to sync       synclag.go; synclag_*.go, earlycommit.go
 //	membership                                      change.go, membership.go, removal.go; fsm/plan.go
 //	granting a vote; an early election              votes.go; failover.go
 //	storing a vote; what prompts an early election  kvnode/store/votes.go; kvnode/store/failover.go

@@ -49,7 +49,7 @@ func (r *Replica) stepDown() {
 	r.fitness.followers = nil
 	r.receivers = roundReceivers{}
 	r.splitting = splitting{}
-	r.syncLag.requests = syncRequests{}
+	r.syncLag.requests, r.sparedAppend = syncRequests{}, sparedAppend{}
 	r.lease.end()
 	r.departure.ticks, r.departure.pauseTicks, r.departure.target = 0, 0, 0
 	r.writes.abandon(r.lost(), r.notLeader())
@@ -59,7 +59,7 @@ func (r *Replica) stepDown() {
 // Close fails all pending requests.
 func (r *Replica) Close(why *kvpb.ErrorDetail) {
 	r.leaderTerm = 0
-	r.syncLag.requests = syncRequests{}
+	r.syncLag.requests, r.sparedAppend = syncRequests{}, sparedAppend{}
 	r.lease.end()
 	r.writes.abandon(r.lost(), why)
 	r.reads.abandon(why)

@@ -92,3 +92,12 @@ const (
 	// the leader can send all missing entries at once. Safety does not depend on the value.
 	maxLag = 128
 )
+
+// These limits are for the appends that a follower gets late, because the other one syncs (synclag_spared.go).
+const (
+	// maxSparedBytes is a size at which a message of its own costs little for each byte.
+	maxSparedBytes = 64 << 10
+	// maxSparedParts leaves room in Raft's window, in which each part counts as a message in flight. It also lets
+	// the follower take over the leadership.
+	maxSparedParts = maxLag / 2
+)

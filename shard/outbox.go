@@ -41,7 +41,7 @@ type Message struct {
 	Shard      ident.ShardID
 	Generation uint32
 	raftmsg.Message
-	// SyncTo, if not zero, asks a follower to apply and sync its log up to this index (R94). The Raft message then has
+	// SyncTo, if not zero, asks a follower to apply and sync its log up to this index (R98). The Raft message then has
 	// only its sender and recipient.
 	SyncTo uint64
 }

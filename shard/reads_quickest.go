@@ -22,7 +22,7 @@ import (
 // QuickestStores remembers which of two stores was first to answer a read round in this tick. In a group of three,
 // one follower's answer is enough. So for the rest of the tick, leaders ask only the follower on the quicker store.
 //
-// It remembers the same for the syncs that leaders request (R94).
+// It remembers the same for the syncs that leaders request (R98).
 //
 // All replicas of a worker share one QuickestStores, so that their heartbeats go to the same store in one message.
 // The zero value is ready for use.

@@ -15,7 +15,7 @@ func (r *Replica) HasWork() bool {
 	}
 	return r.logTruncated || r.receiving.staged != nil || r.node.HasReady() || r.writes.wantEntry(r.leaderTerm) || r.wantRound() ||
 		r.reads.releasable(r.applied) || len(r.replies) > 0 || r.commitUpdates.due || r.receivers.due || r.firstEntryPending() ||
-		r.catchUps.hasLoadedEntries() || r.syncLag.requests.due
+		r.catchUps.hasLoadedEntries() || r.syncLag.requests.due || r.sparedIsDue()
 }
 
 // Ready adds the replica's pending work to the Outbox. It first passes all queued input to Raft, and then distributes
@@ -62,6 +62,9 @@ func (r *Replica) Ready(out *Outbox) {
 	}
 	r.catchUps.sendLoadedEntries(out)
 	r.askSecondFollower(out)
+	if r.sparedIsDue() {
+		r.sendSpared(out)
+	}
 	r.syncLag.sendRequests(out)
 	out.Sends = r.commitUpdates.release(out.Sends)
 	r.releaseReads(out)
@@ -69,6 +72,8 @@ func (r *Replica) Ready(out *Outbox) {
 
 func (r *Replica) handleRaftOutput(out *Outbox) {
 	rd := r.node.Ready()
+	// The messages come before the request to append, and may hold the same entries.
+	r.noteChanges(rd.Entries)
 	r.syncLag.noteEntries(rd.Entries)
 	for i := range rd.ReadStates {
 		r.reads.confirm(&rd.ReadStates[i])
@@ -105,7 +110,6 @@ func (r *Replica) handleRaftOutput(out *Outbox) {
 // restarted replica with two such changes in its log must know that the first is committed.
 func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	hard := raftmsg.HardStateOf(m)
-	r.noteChanges(m.Entries)
 	if len(m.Entries) > 0 {
 		r.idle = 0
 		r.catchUps.countWritten(m.Entries)
@@ -161,9 +165,12 @@ func (r *Replica) deliver(m *raftpb.Message, out *Outbox) {
 }
 
 func (r *Replica) send(m raftmsg.Message, out *Outbox) {
-	if r.heartbeats.omits(&m) || r.receivers.holds(&m) {
-		return
+	if !r.heartbeats.omits(&m) && !r.receivers.holds(&m) && !r.spares(&m, out) {
+		r.transmit(m, out)
 	}
+}
+
+func (r *Replica) transmit(m raftmsg.Message, out *Outbox) {
 	message := Message{Shard: r.shard, Generation: r.generation, Message: m}
 	if m.Type == raftpb.MsgSnap {
 		r.catchUps.begin(m, out)
@@ -181,6 +188,7 @@ func (r *Replica) send(m raftmsg.Message, out *Outbox) {
 		message.Message.LogTerm, _ = r.log.Term(m.Commit)
 	}
 	r.lease.announce(&message.Message)
+	r.commitEarly(&message.Message)
 	if !r.commitIsUrgent() && r.commitUpdates.hold(message) {
 		return
 	}

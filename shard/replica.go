@@ -58,8 +58,9 @@ type Replica struct {
 	// After proposing a membership change, the leader waits changeHoldTicks before it proposes another. changeHold
 	// counts down the ticks of that wait. fenceHold is a similar countdown between proposals of a fence.
 	changeHold, changeHoldTicks, fenceHold int
-	// confInLog is the index of the newest membership change that was appended to the log.
-	confInLog uint64
+	// confInLog is the index of the newest membership change that was appended to the log, and boundaryInLog that of
+	// the newest boundary entry (L5).
+	confInLog, boundaryInLog uint64
 	// These flags track the end of a replica:
 	//   - "removed": the replica has left its group.
 	//   - "logTruncated": on leaving, the replica truncated its log in memory. The next Ready persists the log and
@@ -82,6 +83,7 @@ type Replica struct {
 	ends          logEnds
 	replicated    replicated
 	syncLag       SyncLag
+	sparedAppend  sparedAppend
 	leaderSyncs   leaderSyncs
 	departure     departure
 	fitness       Fitness

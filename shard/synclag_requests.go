@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
-// syncRequests is the state with which a leader asks followers to sync the entries for which clients wait (R94). Left
+// syncRequests is the state with which a leader asks followers to sync the entries for which clients wait (R98). Left
 // alone, a follower applies late and syncs five times a second.
 //
 // In a group of three voters one follower suffices. So only the first request after a tick goes to both, and the later

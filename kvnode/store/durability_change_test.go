@@ -95,6 +95,7 @@ func TestALeaderRefusesWritesWhileNoFollowerSyncs(t *testing.T) {
 				s.MaxSyncLag = 50 * time.Millisecond
 			}
 		})
+		c.ask(1, putCall("k", "before"))
 		for id := range c.stores {
 			disks[id].stalled.Store(true)
 		}

@@ -2,7 +2,6 @@ package store
 
 import (
 	"testing"
-	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -40,13 +39,12 @@ func TestAClosedGateRefusesEveryReadExceptThoseOfPins(t *testing.T) {
 func TestADurableGateIsAnsweredOnlyAfterASync(t *testing.T) {
 	x := newTxnRig(t, func(c *Config) { c.Sync = SyncNever })
 	x.driver.SyncIfRequested()
-	p := x.send(closeCall(true))
-	x.pass(time.Second)
+	p := x.submit(closeCall(true))
+	x.runUntilIdle()
 	if p.Response != nil {
 		t.Fatalf("got %v before a sync", p.Response)
 	}
-	x.driver.SyncIfRequested()
-	x.pass(time.Second)
+	x.settle()
 	if !p.GetSetGate().GetAccepted() {
 		t.Errorf("got %v after the sync", p.Response)
 	}

@@ -17,7 +17,7 @@ import (
 // responseSyncer holds responses back until the state that they depend on is durable. Under SyncAlways, it holds
 // every response that acknowledges or shows an unsynced write (R14). Under the other policies, it holds only the
 // responses to the steps of transactions (X22). A response that must also be settled then goes on to its replica's
-// [settling]. A follower's reports wait for the same syncs (R94).
+// [settling]. A follower's reports wait for the same syncs (R98).
 //
 // One sync covers all responses that were queued before it began. That is because a write is in the engine's
 // write-ahead log before any request can see it. Appliers and other requests do not wait for the sync.

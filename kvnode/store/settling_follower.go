@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
-// syncRequest is a leader's latest request that this follower apply and sync its log up to an index (R94). The worker
+// syncRequest is a leader's latest request that this follower apply and sync its log up to an index (R98). The worker
 // notes it, the applier passes a report to the response syncer, and that sends it after its next sync.
 type syncRequest struct {
 	mu sync.Mutex

@@ -114,6 +114,7 @@ func (w *worker) raftConfig(h *replicaHandle) shard.Config {
 	c := w.store.config.Raft
 	c.HistoryID = func() uint32 { return w.store.historyIDOf(h) }
 	c.AwaitsMajority = func() bool { return w.store.awaitsMajority(h) }
+	c.LogInMemory = !w.store.config.Segments.Disk()
 	c.Quickest = &w.quickest
 	c.StoreConditions = w.eligibility.ofStore
 	return c

@@ -50,7 +50,7 @@ type Envelope struct {
 	Stamp, Echo uint64
 	// Room is set in a heartbeat. It says whether the sender's data disk is running out of space.
 	Room peerpb.DiskRoom
-	// SyncTo asks a follower to apply and sync its log up to this index, and SyncedTo is its report (R94). An envelope
+	// SyncTo asks a follower to apply and sync its log up to this index, and SyncedTo is its report (R98). An envelope
 	// with one of them has no Raft message.
 	SyncTo, SyncedTo uint64
 	// Want is set if the sender asks for a snapshot, for example because it lacks the initial data of a new

@@ -13,7 +13,7 @@ type Proposal struct {
 	// Deadline is a time in ms on the clock shard.Config.Elapsed, or 0 for no deadline. A proposal that has not
 	// entered the log by its deadline never enters it.
 	Deadline uint64
-	// Awaited says that a client waits for the write, so followers should sync it at once (R94).
+	// Awaited says that a client waits for the write, so followers should sync it at once (R98).
 	Awaited bool
 	// Done is called once, with Outcome or Failure set, by the worker or the
 	// applier. It must not block.
