@@ -29,7 +29,7 @@
 //	how often routes are sent at most               pd/limits.go
 //	a store's instructions; joining and leaving     forming.go; moving*.go
 //	when a recovery starts, and its timeouts        outage.go
-//	the state it starts from; a forced recovery     reforming.go; recovery.go, recovery_tail.go
+//	the state it starts from; a forced recovery     reforming.go, recovery_majority.go; recovery.go, recovery_tail.go
 //	when a split is refused; its steps              split_begin.go; split.go, split_instructions.go
 //	its progress; a recovery during it              split_progress.go; split_recovery.go
 //	when the feature level rises; the delay         levels.go; pd/placement/rules.go (RaiseAfter)

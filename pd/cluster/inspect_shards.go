@@ -155,6 +155,8 @@ type RecoveryFacts struct {
 	// recovery waits for.
 	Next     *metapb.Formation
 	Obstacle string
+	// Automatic says that the obstacle ends by itself within seconds.
+	Automatic bool
 }
 
 // Outage describes a shard that has no leader.
@@ -168,7 +170,7 @@ func (in Inspector) Outage(id ident.ShardID) OutageFacts {
 	if sh.sealing() {
 		sealed, missing := v.collect(sh)
 		c := v.choose(sh, now)
-		f.Recovery = &RecoveryFacts{Sealed: len(sealed), Missing: missing, Next: c.formation, Obstacle: c.why}
+		f.Recovery = &RecoveryFacts{Sealed: len(sealed), Missing: missing, Next: c.formation, Obstacle: c.why, Automatic: c.automatic}
 	}
 	if link, broken := in.links.among(f.Members); broken {
 		f.BrokenLink = &link

@@ -255,7 +255,7 @@ func (v *View) alive(sh *shard, p *metapb.Peer, now time.Time) bool {
 	case s == nil || s.record.State == metapb.StoreState_STORE_STATE_REMOVED:
 		return false
 	case !v.connected(s, now):
-		return v.silence(s, now) < v.timing.Gone
+		return v.silence(s, now) < v.timing.Gone && v.successorOf(s, now) == nil
 	case !s.hasFullReport:
 		return true
 	}

@@ -36,7 +36,7 @@ func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.St
 		}
 		f.Loss += halfTransactions
 	}
-	return choice{f, why}
+	return choice{formation: f, why: why}
 }
 
 // whyNotForced says why even a forced recovery must wait; "" if it need not.

@@ -16,6 +16,8 @@ import (
 type choice struct {
 	formation *metapb.Formation
 	why       string
+	// automatic says that only time must pass until the generation starts.
+	automatic bool
 }
 
 // sealReport is a store's report about a replica that it has sealed for a recovery.
@@ -55,8 +57,9 @@ func (v *View) collect(sh *shard) (sealed []sealReport, missing []ident.StoreID)
 
 // choose plans the new generation for a recovery. That generation starts from the data of the most advanced sealed
 // replica. No write that a client has seen may be lost, so one of these must hold:
+//   - Its leaders waited for a majority's syncs, and enough intact stores have reported (recovery_majority.go).
 //   - All stores that may have answered a client have reported (R20).
-//   - Some stores are missing, but the sealed replicas provably have every write that a client has seen (R22).
+//   - Some stores are missing, but none of them has led since the base (R22).
 func (v *View) choose(sh *shard, now time.Time) choice {
 	sealed, missing := v.collect(sh)
 	if sh.record.Seal.Recovery != nil {
@@ -64,6 +67,9 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	}
 	if len(sealed) == 0 {
 		return choice{why: "waits until its stores have stopped"}
+	}
+	if base, found := sh.majorityBase(sh.intact(sealed)); found {
+		return v.chooseByMajority(sh, base, sealed, missing, now)
 	}
 	base := slices.MaxFunc(sealed, sealReport.compare)
 	if why := findInconsistency(sh, base, sealed); why != "" {
@@ -89,18 +95,15 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 			f.Loss += v.unsyncedSteps()
 		}
 	}
-	return choice{f, why}
+	return choice{formation: f, why: why}
 }
 
 // findInconsistency checks the reports of the sealed replicas for lost or contradictory data. It describes the first
 // problem, or returns "" if a recovery can trust the reports.
 func findInconsistency(sh *shard, base sealReport, sealed []sealReport) string {
 	for _, t := range sealed {
-		switch {
-		case t.Sealed.Suspect != "":
-			return fmt.Sprintf("store %v has lost what was synced to its disk: %s", t.store, t.Sealed.Suspect)
-		case t.generation() == 0 && !sh.hasMember(t.Peer) && named(t.store, sealed):
-			return fmt.Sprintf("store %v has lost its state", t.store)
+		if loss := sh.lossOf(t, sealed); loss != "" {
+			return loss
 		}
 	}
 	for _, t := range sealed {
@@ -113,6 +116,17 @@ func findInconsistency(sh *shard, base sealReport, sealed []sealReport) string {
 			return fmt.Sprintf("stores %v and %v have applied different histories: %d of term %d, and %d of term %d",
 				t.store, base.store, t.Applied, t.Sealed.AppliedTerm, base.Applied, base.Sealed.AppliedTerm)
 		}
+	}
+	return ""
+}
+
+// lossOf describes the synced data that a sealed store has lost, or returns "".
+func (sh *shard) lossOf(t sealReport, sealed []sealReport) string {
+	switch {
+	case t.Sealed.Suspect != "":
+		return fmt.Sprintf("store %v has lost what was synced to its disk: %s", t.store, t.Sealed.Suspect)
+	case t.generation() == 0 && !sh.hasMember(t.Peer) && named(t.store, sealed):
+		return fmt.Sprintf("store %v has lost its state", t.store)
 	}
 	return ""
 }

@@ -162,7 +162,7 @@ func TestConditionsThatPreventSealing(t *testing.T) {
 		},
 		"one acts, and one was there a moment ago": func(w *world) {
 			w.report(1, false, running(1, 1, 0, 5))
-			w.stores[2].lastReport = w.now.Add(-10 * time.Second)
+			w.stores[2].lastReport = w.now.Add(-6 * time.Second)
 		},
 		"only one store answers": func(w *world) {
 			w.stores[2].lastReport, w.stores[3].lastReport = w.now.Add(-time.Minute), w.now.Add(-time.Minute)

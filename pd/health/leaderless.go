@@ -102,9 +102,10 @@ func whyRecovering(in cluster.Inspector, shard ident.ShardID, r *cluster.Recover
 	away := slices.DeleteFunc(slices.Clone(awaited), func(id ident.StoreID) bool { return in.Store(id).Connected })
 	slices.Sort(away)
 	switch {
+	case r.Automatic || r.Next != nil:
 	case len(away) > 0:
 		todo = startOrForce(phrase.Stores(away), shard)
-	case r.Next == nil && len(awaited) == 0:
+	case len(awaited) == 0:
 		todo = fmt.Sprintf("miructl shard recover %v shows the options", shard)
 	}
 	return why, todo

@@ -93,3 +93,14 @@ func TestARecoveryNamesTheStoreThatItWaitsFor(t *testing.T) {
 	w.ApplyStore(&metapb.Store{Id: 3, State: metapb.StoreState_STORE_STATE_REMOVED}, 100)
 	w.wantsPart(w.outage(1), "; miructl shard recover 1 shows the options")
 }
+
+func TestARecoveryThatGoesOnByItselfAsksForNothing(t *testing.T) {
+	w := recovering(t)
+	r := running(1, 1, 0, 0)
+	r.State, r.Applied, r.Bytes = pdpb.ReplicaState_REPLICA_STATE_SEALED, 6, 8<<30
+	r.Sealed = &pdpb.SealReport{Generation: 1, Attempt: 1, MajoritySync: metapb.MajoritySync_MAJORITY_SYNC_ON}
+	w.report(1, false, r)
+	w.passWithLinks(6, reportedLinks{1: nil, 2: nil})
+	w.wants(w.outage(1), "it has lost its majority, and is being recovered; 2 of 3 stores have stopped and reported their state; "+
+		"store 3 has not reported, and the recovery goes on by itself within 30 s; no write is lost")
+}
