@@ -95,6 +95,7 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 		}
 		next.Keyspaces, next.WatchKey = stored.Keyspaces, watchKeyFor(next, stored)
 		next.UsersWithheld, next.StoresKeyspaceEvents, next.Durability, next.ShardsLevel = false, false, nil, 0
+		next.MajoritySync = nil
 		next.Nonces = addNonce(stored.Nonces, cmp.Or(req.Nonce, rand.Uint64()))
 		resp.Revision++
 		return next, nil

@@ -1,21 +1,23 @@
 package pd
 
 import (
+	"time"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/pd/cluster"
-	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // accessFeed adds the access policy to the route updates that are streamed to one router.
 type accessFeed struct {
-	router         callingRouter
-	trusted        bool // true if the router may receive password hashes
-	sent           *access.Policy
-	sentDurability *metapb.Durability
+	router  callingRouter
+	trusted bool // true if the router may receive password hashes
+	sent    *access.Policy
+	// sentSyncs has only the fields Durability and MajoritySync.
+	sentSyncs *pdpb.AccessPolicy
 }
 
 // complete adds the access policy to a route update, and returns what to send, or nil. It fails for a router that is
@@ -36,10 +38,12 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 	} else if policy != f.sent {
 		t.withView(func(v *cluster.View) { v.NoteServedRouter(f.router.id) })
 	}
-	var durability *metapb.Durability
-	t.withView(func(v *cluster.View) { durability = v.Durability().Certain() })
-	if policy != f.sent || !proto.Equal(durability, f.sentDurability) {
-		f.sent, f.sentDurability = policy, durability
+	syncs := &pdpb.AccessPolicy{}
+	t.withView(func(v *cluster.View) {
+		syncs.Durability, syncs.MajoritySync = v.Durability().Certain(), v.MajorityForRouters(time.Now())
+	})
+	if policy != f.sent || !proto.Equal(syncs, f.sentSyncs) {
+		f.sent, f.sentSyncs = policy, syncs
 		update.Access = policy.Record()
 		if !f.trusted {
 			// This router is not trusted with password hashes, so remove the users from its copy of the policy. If
@@ -49,7 +53,7 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 		update.Access = proto.CloneOf(update.Access)
 		update.Access.StoresKeyspaceEvents = true        // routers of 1.0.0-rc.4 read it
 		update.Access.ShardsLevel = uint32(level.Oldest) // no shard serves below it (L22)
-		update.Access.Durability = durability
+		update.Access.Durability, update.Access.MajoritySync = syncs.Durability, syncs.MajoritySync
 	}
 	return update, nil
 }

@@ -60,6 +60,8 @@ type Config struct {
 	// the number of those shards (default four per initial store, at least 16). Both apply only at cluster creation.
 	InitialStores, Shards int
 
+	// Durability is the mode of a new cluster: "default", "fast" or "disk". The next three fields may refine it.
+	//
 	// RaftLog is where the replicas of a new cluster keep their logs: "memory" (default) or "disk".
 	//
 	// WALSync is when stores sync applied writes to disk: "always", "never" or "interval". The default is "interval"
@@ -67,6 +69,7 @@ type Config struct {
 	//
 	// A field stays empty if its flag was not given. Cluster health relies on this to warn about flags that were
 	// given, but that an existing cluster ignores.
+	Durability       string
 	RaftLog, WALSync string
 	WALSyncInterval  time.Duration
 

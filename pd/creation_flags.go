@@ -21,6 +21,9 @@ import (
 // read leases off. Cluster health must then warn that they are still on.
 func (c Config) creationFlags() map[string]string {
 	flags := map[string]string{"reads-lease": strconv.FormatBool(c.ReadsLease)}
+	if c.Durability != "" {
+		flags["durability"] = c.Durability
+	}
 	if c.RaftLog != "" {
 		flags["raft-log"] = c.RaftLog
 	}
@@ -41,11 +44,17 @@ func (c Config) creationFlags() map[string]string {
 
 // durability returns the durability that the flags give a new cluster, and an error for each invalid flag.
 func (c Config) durability() (d *metapb.Durability, errs []error) {
-	d = pdpb.DefaultDurability()
-	// If the Raft log is on disk, default to --wal-sync=interval. The Raft log then already protects writes from a
-	// power failure, and syncing RocksDB's WAL too would delay every write.
-	if c.RaftLog == "disk" {
-		d.WalSync = metapb.WalSync_WAL_SYNC_INTERVAL
+	mode := metapb.DurabilityMode(c.Durability)
+	switch {
+	case mode != "":
+	case c.RaftLog == "disk":
+		mode = metapb.DurabilityDisk
+	default:
+		mode = metapb.DurabilityDefault
+	}
+	d, err := mode.Settings()
+	if err != nil {
+		return pdpb.DefaultDurability(), []error{fmt.Errorf("--durability %q: %w", mode, err)}
 	}
 	flags := c.creationFlags()
 	for _, s := range pdpb.DurabilitySettings() {
@@ -56,6 +65,9 @@ func (c Config) durability() (d *metapb.Durability, errs []error) {
 		if err := s.Set(d, value); err != nil {
 			errs = append(errs, fmt.Errorf("--%s %q: %w", s.Flag, value, err))
 		}
+	}
+	if c.Durability != "" && d.Mode() != mode {
+		errs = append(errs, fmt.Errorf("--durability=%s contradicts --raft-log or --wal-sync, which select the %s mode: give only --durability", mode, d.Mode()))
 	}
 	return d, errs
 }
@@ -85,17 +97,15 @@ func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, plan *me
 				plainText(driver.Name), flag, plainText(driver.Flags[flag]), actual),
 		}
 	}
+	if asked, err := metapb.DurabilityMode(driver.Flags["durability"]).Settings(); err == nil && asked.Mode() != target.Mode() {
+		issues = append(issues, withRemedy(ignored("durability", fmt.Sprintf("the %s mode", target.Mode())), asked, target))
+	}
 	for _, s := range pdpb.DurabilitySettings() {
 		asked, err := s.With(target, driver.Flags[s.Flag])
 		if driver.Flags[s.Flag] == "" || err != nil || s.Value(asked) == s.Value(target) {
 			continue
 		}
-		issue := ignored(s.Flag, s.Name+"="+s.Value(target))
-		if asked.SurvivesPowerFailure() && !target.SurvivesPowerFailure() {
-			issue.Notice = false
-			issue.Todo = fmt.Sprintf("run `miructl config set %s %s`, or remove the flag", s.Name, s.Value(asked))
-		}
-		issues = append(issues, issue)
+		issues = append(issues, withRemedy(ignored(s.Flag, s.Name+"="+s.Value(target)), asked, target))
 	}
 	// Report --reads-lease if it differs from the cluster's setting reads.lease. There is one exception: an
 	// administrator has turned leases on with `miructl config set`, and the flag still has its default value, false.
@@ -113,4 +123,13 @@ func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, plan *me
 		}
 	}
 	return issues
+}
+
+// withRemedy makes the notice of an ignored flag require action, if the flag asks for safety that the cluster lacks.
+func withRemedy(notice health.Issue, asked, target *metapb.Durability) health.Issue {
+	if asked.SurvivesPowerFailure() && !target.SurvivesPowerFailure() {
+		notice.Notice = false
+		notice.Todo = fmt.Sprintf("run `miructl cluster durability %s`, or remove the flag", asked.Mode())
+	}
+	return notice
 }

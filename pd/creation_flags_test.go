@@ -1,6 +1,7 @@
 package pd
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +16,22 @@ func TestANewClusterSurvivesAPowerFailureByDefault(t *testing.T) {
 	}
 	if got := (Config{RaftLog: "disk"}).settings().Durability.Describe(); got != "raft.log=disk, wal.sync=interval (200 ms)" {
 		t.Errorf("each write would be synced twice: %s", got)
+	}
+}
+
+func TestTheFlagDurabilitySelectsAModeThatOtherFlagsMayOnlyRefine(t *testing.T) {
+	for want, c := range map[string]Config{
+		"raft.log=memory, wal.sync=always []":            {Durability: "default"},
+		"raft.log=memory, wal.sync=interval (200 ms) []": {Durability: "fast"},
+		"raft.log=disk, wal.sync=interval (200 ms) []":   {Durability: "disk"},
+		"raft.log=memory, wal.sync=never []":             {Durability: "fast", WALSync: "never"},
+		"which select the fast mode":                     {Durability: "default", WALSync: "interval"},
+		"which select the disk mode":                     {Durability: "fast", RaftLog: "disk"},
+		"choose default, fast or disk":                   {Durability: "safe"},
+	} {
+		if d, errs := c.durability(); !strings.Contains(fmt.Sprint(d.Describe(), " ", errs), want) {
+			t.Errorf("got %s and %v, want %s", d.Describe(), errs, want)
+		}
 	}
 }
 
@@ -39,8 +56,10 @@ func TestHealthNamesAnIgnoredFlagAndAsksForActionIfItPromisesSafety(t *testing.T
 	}{
 		{flags: Config{}}, // an upgrade with unchanged configuration
 		{flags: Config{RaftLog: "memory", WALSync: "interval", WALSyncInterval: 200 * time.Millisecond, Shards: 4}},
-		{Config{WALSync: "always"}, "ignores --wal-sync=always", "miructl config set wal.sync always"},
-		{Config{RaftLog: "disk"}, "this one has raft.log=memory", "miructl config set raft.log disk"},
+		{Config{WALSync: "always"}, "ignores --wal-sync=always", "miructl cluster durability default"},
+		{Config{RaftLog: "disk"}, "this one has raft.log=memory", "miructl cluster durability disk"},
+		{flags: Config{Durability: "fast"}},
+		{Config{Durability: "default"}, "ignores --durability=default, which applies only to a new cluster; this one has the fast mode", "durability default"},
 		{Config{WALSync: "never"}, "ignores --wal-sync=never", ""},
 		{Config{WALSyncInterval: time.Second}, "this one has wal.sync-interval=200ms", ""},
 		{Config{ReadsLease: true}, "ignores --reads-lease=true", ""},

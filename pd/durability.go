@@ -65,8 +65,8 @@ func (c *coordinator) planDurability(s pdpb.DurabilitySetting, req *pdpb.SetConf
 		return nil, meta.Refuse("%v", err)
 	case next == nil:
 		return nil, nil
-	case before.LogOnDisk() && !target.LogOnDisk() && c.modeName() == pdpb.ModeStandby:
-		return nil, meta.Refuse("a standby needs raft.log=disk, or a power failure could lose changes unnoticed; promote it first")
+	case before.SurvivesPowerFailure() && !target.SurvivesPowerFailure() && c.modeName() == pdpb.ModeStandby:
+		return nil, meta.Refuse("a standby cannot have the fast mode of durability, in which a power failure could lose changes unnoticed; promote it first")
 	case before.SurvivesPowerFailure() && !target.SurvivesPowerFailure() && !req.Confirmed:
 		return nil, meta.Refuse("%s=%s needs a confirmation. %s", s.Name, s.Value(target), pdpb.DurabilityConsequence)
 	}

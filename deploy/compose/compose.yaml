@@ -10,8 +10,8 @@
 # Do not mount a directory of /dev/shm instead: it is gone after a reboot, and
 # Docker recreates it writable only by root.
 #
-# A new cluster has raft.log=memory and wal.sync=always, the defaults of miruvor-pd, and an existing one
-# keeps its settings. miructl config set changes them. With raft.log=disk each log is beside its data.
+# A new cluster has the default mode of durability, and an existing one keeps its mode.
+# miructl cluster durability changes it. In the disk mode each log is beside its data.
 
 x-process: &process
   image: miruvor

@@ -19,7 +19,7 @@ pd:
   # The next three apply only when the cluster is created.
   admin-password-file: /etc/miruvor/admin-password
   initial-stores: 1 # one copy of the data; remove this line for three
-  raft-log: disk # the only copy must survive a power failure
+  raft-log: disk # one copy syncs once per write either way, and this needs no tmpfs
 
 kvnode:
   addr: 127.0.0.1:7610

@@ -22,6 +22,7 @@ type Cluster struct {
 	ShardsWithLeader      uint32   `json:"shards_with_leader"`
 	ShardsFullyReplicated uint32   `json:"shards_fully_replicated"`
 	Level                 Level    `json:"feature_level"`
+	Promise
 	Settled
 	Mode     string   `json:"mode,omitempty"`
 	Backups  []Backup `json:"backups,omitempty"`
@@ -93,6 +94,7 @@ func ClusterOf(a *pdpb.ClusterStatusResponse) Cluster {
 		ShardsWithLeader:      a.ShardsWithLeader,
 		ShardsFullyReplicated: a.ShardsFullyReplicated,
 		Level:                 LevelOf(a),
+		Promise:               PromiseOf(a),
 		Settled:               settledOf(a.Settings),
 		Findings:              list(a.Findings),
 	}

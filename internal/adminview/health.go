@@ -20,6 +20,7 @@ const (
 type Health struct {
 	Health   string  `json:"health"`
 	Findings []Issue `json:"findings"`
+	Promise
 	// Warnings lists security issues. They change neither the Health field nor miructl's exit code.
 	Warnings []Issue `json:"warnings,omitempty"`
 	// Notices lists temporary restrictions, such as a store that gets no leaders for now. They change neither the
@@ -42,7 +43,7 @@ type Issue struct {
 
 // HealthOf derives the cluster's overall health, and its list of issues, from the placement driver's status response.
 func HealthOf(a *pdpb.ClusterStatusResponse) Health {
-	v := Health{Health: Healthy, Findings: issuesOf(a.Details), Warnings: issuesOf(a.Warnings), Notices: issuesOf(a.Notices)}
+	v := Health{Health: Healthy, Findings: issuesOf(a.Details), Promise: PromiseOf(a), Warnings: issuesOf(a.Warnings), Notices: issuesOf(a.Notices)}
 	outage, task := false, false
 	for _, d := range a.Details {
 		outage, task = outage || d.Outage, task || d.Todo != ""

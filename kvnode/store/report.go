@@ -90,7 +90,7 @@ func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 		ConfIndex: st.Conf.Index, ConfPending: st.Changing, ConfInLog: st.ConfInLog,
 		Keys: size.Keys, Bytes: size.Bytes, LastIndex: st.LastIndex,
 		Copy: uint32(h.view.Space()), Suspended: strings.ToValidUTF8(st.suspension.reason, "?"),
-		Rebuilding: st.suspension.rebuild, Differs: st.suspension.differs,
+		Rebuilding: st.suspension.rebuild, Frozen: st.frozen, Differs: st.suspension.differs,
 	}
 	if st.Leader == st.Peer {
 		r.ReadsServed, r.WritesServed = h.served.reads.Load(), h.served.writes.Load()

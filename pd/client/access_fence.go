@@ -31,6 +31,10 @@ func (f *accessFence) advance(update *pdpb.RouteUpdate) error {
 			f.refusal = err.Error()
 			return err
 		}
+		// A new leading driver does not know yet whether all shards sync on a majority, so the last answer stays.
+		if update.Access.MajoritySync == nil && f.enforced.GetMajoritySync() {
+			update.Access.MajoritySync = new(true)
+		}
 	}
 	f.cluster, f.enforced, f.refusal = update.Cluster, update.Access, ""
 	return nil

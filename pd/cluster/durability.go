@@ -20,7 +20,8 @@ import (
 //
 //  1. Durability.Change sets "Certain" to the weaker of the old and new settings. It assigns the target, but does not
 //     yet let the logs move from disk to memory.
-//  2. By now no store relies on the logs being on disk. If the target is raft.log=memory, that is assigned too.
+//  2. By now no store relies on the logs being on disk. If the target is raft.log=memory, that is assigned too. For
+//     the default mode, that waits until all shards sync on a majority (R96), unless the feature level is too low.
 //  3. Once all stores run with the target, "Certain" is set to the target.
 //
 // Invariants:
@@ -105,6 +106,9 @@ func (d Durability) Advance() *metapb.DurabilityPlan {
 	case plan.Leases.IsChanging():
 		next.Leases = plan.Leases.Next()
 	case !proto.Equal(plan.Assigned, plan.Target):
+		if m := d.view.Majority(); m.Off+m.Unknown > 0 && !m.AwaitsLevel {
+			return nil
+		}
 		next.Assigned = plan.Target
 	case len(d.unmoved()) == 0:
 		next.Certain = plan.Target

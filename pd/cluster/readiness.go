@@ -31,19 +31,23 @@ func (c readiness) brokenLink(a, b ident.StoreID) (Link, bool) {
 // that cannot reach the leader is normally not ready. That check is skipped if the leader is on the stopping store,
 // because the leader is about to change.
 func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fitness.Conditions {
+	return c.conditionsOf(sh, p, stops).Obstacle(fitness.Count)
+}
+
+// conditionsOf returns all problems of a member, of which obstacleOf names the first.
+func (c readiness) conditionsOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fitness.Conditions {
 	s := c.view.stores[ident.StoreID(p.Store)]
 	if !c.view.present(s, c.now) || c.view.unresponsive(s, c.now) {
 		return fitness.Unresponsive
 	}
 	r, leader := s.replicas[sh.id()], sh.leaderView.leader.Store()
 	_, cutOff := c.brokenLink(leader, s.id())
-	all := s.conditions(c.now) |
+	return s.conditions(c.now) |
 		fitness.NotVoting.If(p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !c.view.runs(sh, p, c.now)) |
 		fitness.Suspended.If(r.GetSuspended() != "") |
 		fitness.Lagging.If(r.GetReceiving() != nil || c.lacksEntries(sh, p)) |
 		fitness.CutOff.If(leader != stops && cutOff) |
 		fitness.AppliesLate.If(sh.commits.isOverdue(r))
-	return all.Obstacle(fitness.Count)
 }
 
 // conditions returns the problems of the store as a whole, such as slowness. They affect all its replicas.

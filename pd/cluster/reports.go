@@ -139,6 +139,7 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 			sh.commits.observe(r, now)
 			sh.traffic.observe(r, now)
 			sh.contention.observe(r, now)
+			v.observeMajority(sh, r, now)
 		}
 	}
 }

@@ -361,11 +361,11 @@ func (v *View) file(sh *shard, was *metapb.Shard, now time.Time) {
 	switch serves := sh.record.Serves(); {
 	case serves && !served:
 		delete(v.dormant, id)
-		v.shards[id], v.sorted = sh, nil
+		v.shards[id], v.sorted, v.majority = sh, nil, nil
 		v.observeEarlierReports(sh, now)
 	case !serves:
 		delete(v.shards, id)
-		v.dormant[id], v.sorted = sh, nil
+		v.dormant[id], v.sorted, v.majority = sh, nil, nil
 	}
 }
 

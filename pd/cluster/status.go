@@ -37,6 +37,8 @@ func (v *View) Summary(now time.Time) *pdpb.ClusterStatusResponse {
 	}
 	status.Settings.Durability = v.Durability().Certain()
 	status.Settings.Reads = &metapb.Reads{Lease: v.Durability().Leases().mayBeUsed()}
+	majority := v.Majority()
+	status.MajoritySync, status.ShardsWithoutMajoritySync = majority.Holds, uint32(majority.Off+majority.Unknown)
 	reported, stores := v.reported()
 	status.StoresReported, status.StoresTotal = uint32(reported), uint32(stores)
 	for _, s := range v.stores {

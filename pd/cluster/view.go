@@ -65,6 +65,8 @@ type View struct {
 	// durabilityPlan tracks the latest change of the durability settings, such as wal.sync. It is nil if they have
 	// never changed.
 	durabilityPlan *metapb.DurabilityPlan
+	// majority caches how many shards lack the rule R96. It is nil when they must be counted again.
+	majority *MajorityFacts
 
 	stores map[ident.StoreID]*store
 	// shards and the next two maps are keyed by shard ID (split.go):
@@ -181,6 +183,7 @@ type shard struct {
 	sealingSince, lastSeal time.Time
 	traffic                traffic
 	contention             contention
+	majority               shardMajority
 	// away tracks the shard's missing replicas, and when each went missing. A replica is missing if it belongs to the
 	// Raft group, but its store does not run it. Only connected stores are considered, because the replica of another
 	// store may come back when the store does.

@@ -29,7 +29,8 @@ func newCheck(in cluster.Inspector) *check {
 // notices.
 func Issues(in cluster.Inspector) []Issue {
 	c := newCheck(in)
-	return slices.Concat(c.findAll(), c.noticeRefusals(), c.noticeAvoided(), c.noticeGrant(), c.noticeNamespaces(), c.noticeEtcdDurability())
+	return slices.Concat(c.findAll(), c.noticeRefusals(), c.noticeAvoided(), c.noticeGrant(), c.noticeNamespaces(),
+		c.noticeMajority(), c.noticeEtcdDurability())
 }
 
 // findAll collects the cluster's issues. It keeps only the first maxIssues, so the checks that come first below have
@@ -45,6 +46,7 @@ func (c *check) findAll() []Issue {
 		c.findTimeAhead(),
 		c.findOrphans(),
 		c.findUnreadyVoters(),
+		c.findWaitingWrites(),
 		c.findRebuilds(),
 		c.findShortages(),
 		c.findLosses(),

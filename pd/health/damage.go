@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/phrase"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -23,13 +24,11 @@ func (c *check) findRebuilds() (all []Issue) {
 }
 
 func (c *check) findRebuildsOn(s cluster.StoreFacts) (all []Issue) {
-	var healing, stuck, unsynced []cluster.ReplicaFacts
+	var healing, stuck []cluster.ReplicaFacts
 	queued := false
 	for _, r := range c.replicas[s.ID] {
 		switch {
 		case r.Unrecorded:
-		case r.Report.SyncLagWaived:
-			unsynced = append(unsynced, r)
 		case r.Report.Rebuilding:
 			if hasGoodCopy, behindAnother := c.in.RebuildOutlook(r.Shard, s.ID); hasGoodCopy {
 				healing = append(healing, r)
@@ -38,9 +37,6 @@ func (c *check) findRebuildsOn(s cluster.StoreFacts) (all []Issue) {
 				stuck = append(stuck, r)
 			}
 		}
-	}
-	if len(unsynced) > 0 {
-		all = append(all, syncLagIssue(s.ID, shardsOf(unsynced)))
 	}
 	if len(stuck) > 0 {
 		issue := rebuildIssue(s.ID, stuck, "cannot be rebuilt, because no good copy is running")
@@ -65,13 +61,26 @@ func rebuildIssue(store ident.StoreID, replicas []cluster.ReplicaFacts, state st
 	return issue
 }
 
-func syncLagIssue(store ident.StoreID, led []ident.ShardID) Issue {
-	issue := issuef("the new writes of %s on store %v reach no majority of disks until a damaged copy is rebuilt; "+
-		"a power failure together with the loss of that store's disk can lose them", replicasInWords(led), store)
-	issue.Kind = pdpb.FindingSyncLagWaived
-	issue.Store = store
-	issue.Shard = led[0]
-	return issue
+// findWaitingWrites explains the BUSY of shards whose majority needs a frozen replica, which syncs nothing (R73).
+func (c *check) findWaitingWrites() (all []Issue) {
+	if c.in.Durability().Certain.Mode() != metapb.DurabilityDefault {
+		return nil
+	}
+	for _, s := range c.stores {
+		var needed []ident.ShardID
+		for _, r := range c.replicas[s.ID] {
+			if !r.Unrecorded && r.Report.Rebuilding && c.in.NeedsFrozenVoter(r.Shard, s.ID) {
+				needed = append(needed, r.Shard)
+			}
+		}
+		if len(needed) > 0 {
+			issue := issuef("writes get BUSY while the rebuild of %s on store %v runs, because the other replicas that can sync are no majority",
+				replicasInWords(needed), s.ID)
+			issue.Kind, issue.Store, issue.Shard, issue.Outage = pdpb.FindingWritesWait, s.ID, needed[0], true
+			all = append(all, issue.do("start any store of the shard that is down, and resolve the issues of the others; otherwise wait for the rebuild"))
+		}
+	}
+	return all
 }
 
 func (c *check) findShortages() (all []Issue) {

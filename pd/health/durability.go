@@ -6,6 +6,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -49,12 +51,37 @@ func (c *check) findDurability() []Issue {
 // changeIssue returns the health issue for an unfinished change of the setting wal.sync or raft.log. The issue names
 // the stores that have yet to confirm the change or to restart.
 func (c *check) changeIssue(d cluster.DurabilityFacts) Issue {
-	issue := issuef("the durability is changing to %s, and only %s is certain", d.Plan.Target.Describe(), d.Certain.Describe())
+	issue := issuef("the durability is changing to the %s mode (%s), and only the %s mode (%s) is certain",
+		d.Plan.Target.Mode(), d.Plan.Target.Describe(), d.Certain.Mode(), d.Certain.Describe())
+	if d.Plan.Target.Mode() == d.Certain.Mode() {
+		issue = issuef("the durability is changing to the %s mode (%s)", d.Plan.Target.Mode(), d.Plan.Target.Describe())
+	}
 	issue.Kind = pdpb.FindingDurabilityChanging
 	if len(d.Unmoved) > 0 && len(d.Unconfirmed) == 0 && proto.Equal(d.Plan.Assigned, d.Plan.Target) {
 		return issue.do("restart %s, one at a time, to move the Raft log; `miructl store ok-to-stop` says when a store may stop", phrase.Stores(d.Unmoved))
 	}
+	if m := c.in.Majority(); len(d.Unconfirmed) == 0 && m.Off+m.Unknown > 0 && !m.AwaitsLevel {
+		issue.What += fmt.Sprintf(": it waits for %s to sync on a majority", plural.Of(m.Off+m.Unknown, "shard"))
+	}
 	return c.withUnconfirmed(issue, d.Unconfirmed)
+}
+
+// noticeMajority says what the default mode lacks for its promise. A new shard needs a moment to adopt the rule, and a shard
+// that has not reported has an issue of its own.
+func (c *check) noticeMajority() []Issue {
+	var issue Issue
+	switch m := c.in.Majority(); {
+	case m.AwaitsLevel:
+		issue = issuef("the default mode syncs each write only on its leader until the cluster has feature level %d, "+
+			"so a power failure together with a lost disk can lose writes", level.MajoritySync).do("%s", level.Remedy)
+	case m.Off > 0 && c.in.Now().Sub(m.OffSince) > reportAfter:
+		issue = issuef("the default mode does not yet promise that a majority syncs the writes of %s", plural.Of(m.Off, "shard")).
+			do("start any store that is down; a shard follows when it has a leader and feature level %d", level.MajoritySync)
+	default:
+		return nil
+	}
+	issue.Kind, issue.Notice = pdpb.NoticeMajorityPending, true
+	return []Issue{issue}
 }
 
 // withUnconfirmed completes an issue about a setting that is being changed. It appends the list of stores that have

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -75,4 +76,54 @@ func TestAMoveOfTheLogsNamesTheStoresToRestart(t *testing.T) {
 	w.wantsPart(w.issues(), "restart stores 2 and 3, one at a time")
 	w.confirm(onDisk, 2, 3)
 	w.wantsIssues()
+}
+
+// defaultMode gives a formed cluster the default mode at the newest level.
+func defaultMode(t *testing.T) *world {
+	w := formed(t)
+	w.SetLevel(level.MajoritySync)
+	w.wants(w.setDurability("wal.sync", "always"), nil)
+	w.confirm(inMemory, 1, 2, 3)
+	return w
+}
+
+func (w *world) reportMajority(shards ...int) {
+	for _, shard := range shards {
+		r := running(shard, shard, shard, 1)
+		r.MajoritySync = metapb.MajoritySync_MAJORITY_SYNC_ON
+		w.report(shard, false, r)
+	}
+}
+
+func TestANoteSaysWhatTheDefaultModeLacks(t *testing.T) {
+	w := formed(t)
+	w.wants(w.check().noticeMajority(), "[]")
+	w.wants(w.setDurability("wal.sync", "always"), nil)
+	w.confirm(inMemory, 1, 2, 3)
+	w.wantsPart(w.check().noticeMajority(), "until the cluster has feature level 16")
+
+	w.SetLevel(level.MajoritySync)
+	w.wants(w.check().noticeMajority(), "[]") // the shards are new
+	w.reportMajority(1)
+	w.passReporting(2 * reportAfter)
+	w.wantsPart(w.check().noticeMajority(), "the writes of 1 shard")
+	w.wantsIssues()
+	w.reportMajority(2)
+	w.wants(w.check().noticeMajority(), "[]")
+}
+
+func TestHealthExplainsTheBUSYOfAShardThatNeedsAFrozenReplica(t *testing.T) {
+	w := defaultMode(t)
+	frozen := running(1, 2, 1, 1)
+	frozen.Suspended, frozen.Rebuilding, frozen.Frozen = "bad checksum", true, true
+	w.report(2, false, frozen)
+	w.wants(w.check().findWaitingWrites(), "[]")
+
+	waiting := running(1, 3, 1, 1)
+	waiting.Suspended, waiting.Rebuilding = "bad checksum", true
+	w.report(3, false, waiting)
+	w.wants(w.check().findWaitingWrites(), "[]") // it syncs until its turn comes
+
+	w.Hangup(w.sessions[3])
+	w.wantsPart(w.check().findWaitingWrites(), "writes get BUSY while the rebuild of 1 replica (of shard 1) on store 2 runs")
 }

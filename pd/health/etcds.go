@@ -41,19 +41,15 @@ func EtcdIssues(in cluster.Inspector) (all []Issue) {
 	return all
 }
 
-// noticeEtcdDurability tells those who come from etcd that a majority does not sync each write. A change that is under way
-// has its own issue.
+// noticeEtcdDurability tells those who come from etcd that the fast mode is weaker. A change that is under way has its own
+// issue.
 func (c *check) noticeEtcdDurability() []Issue {
-	etcds, target := etcdsWhere(c.in.Namespaces(), func(*pdpb.EtcdState) bool { return true }), c.in.Durability().Plan.GetTarget()
-	if len(etcds) == 0 || target.LogOnDisk() {
+	etcds := etcdsWhere(c.in.Namespaces(), func(*pdpb.EtcdState) bool { return true })
+	if len(etcds) == 0 || c.in.Durability().Plan.GetTarget().SurvivesPowerFailure() {
 		return nil
 	}
-	loss := "a power failure of all machines"
-	if target.SurvivesPowerFailure() {
-		loss += " together with a lost disk"
-	}
-	issue := issuef("namespace %s%s is less durable than etcd: %s can lose its latest writes", etcds[0].Name, andMore(etcds), loss).
-		do("for etcd's durability, run `miructl config set raft.log disk`")
+	issue := issuef("namespace %s%s is less durable than etcd: in the fast mode, a power failure can lose its latest writes", etcds[0].Name, andMore(etcds)).
+		do("for etcd's durability, run `miructl cluster durability default`")
 	issue.Kind, issue.Notice = pdpb.NoticeEtcdDurability, true
 	return []Issue{issue}
 }

@@ -43,6 +43,6 @@ func TestAnEtcdWithoutALogOnDiskGetsANote(t *testing.T) {
 	w.setEtcd(0)
 	w.wantsKinds()
 	w.wantsPart(w.status().Notices, "namespace k8s is less durable than etcd")
-	w.wants(w.setDurability("raft.log", "disk"), nil)
+	w.wants(w.setDurability("wal.sync", "always"), nil)
 	w.wants(w.status().Notices, "[]")
 }

@@ -213,7 +213,9 @@ type AccessPolicy struct {
 	// Only in a RouteUpdate: no shard serves below this feature level.
 	ShardsLevel uint32 `protobuf:"varint,57,opt,name=shards_level,json=shardsLevel,proto3" json:"shards_level,omitempty"`
 	// Only in a RouteUpdate: what every store is certain to provide.
-	Durability    *metapb.Durability `protobuf:"bytes,31,opt,name=durability,proto3" json:"durability,omitempty"`
+	Durability *metapb.Durability `protobuf:"bytes,31,opt,name=durability,proto3" json:"durability,omitempty"`
+	// Only in a RouteUpdate: a majority syncs each write in all shards. Unset while the placement driver does not know.
+	MajoritySync  *bool `protobuf:"varint,58,opt,name=majority_sync,json=majoritySync,proto3,oneof" json:"majority_sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,6 +346,13 @@ func (x *AccessPolicy) GetDurability() *metapb.Durability {
 		return x.Durability
 	}
 	return nil
+}
+
+func (x *AccessPolicy) GetMajoritySync() bool {
+	if x != nil && x.MajoritySync != nil {
+		return *x.MajoritySync
+	}
+	return false
 }
 
 // Namespace is a set of 16 databases and of channels, under one prefix.
@@ -2277,7 +2286,7 @@ var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\xf6\x04\n" +
+	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\xb2\x05\n" +
 	"\fAccessPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12)\n" +
@@ -2297,8 +2306,10 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\fshards_level\x189 \x01(\rR\vshardsLevel\x12;\n" +
 	"\n" +
 	"durability\x18\x1f \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
-	"durabilityB\x12\n" +
-	"\x10_keyspace_events\"\xe2\x03\n" +
+	"durability\x12(\n" +
+	"\rmajority_sync\x18: \x01(\bH\x01R\fmajoritySync\x88\x01\x01B\x12\n" +
+	"\x10_keyspace_eventsB\x10\n" +
+	"\x0e_majority_sync\"\xe2\x03\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +

@@ -2,6 +2,7 @@ package pdpb
 
 // These are the kinds of Finding, which is an issue or a notice in the cluster's health report.
 // `make reference` copies their comments into docs/reference/health.md.
+// The name sync_lag_waived is reserved, because earlier releases gave it another meaning.
 const (
 	FindingStoreLink         = "store_link"         // a store cannot reach another that runs
 	FindingRouterLink        = "router_link"        // a router cannot reach a store that runs
@@ -12,14 +13,15 @@ const (
 	FindingRouterRefused     = "router_refused"     // the placement driver gives a router no routes or no users
 	FindingRequestsTimeOut   = "requests_time_out"  // the requests of routers keep timing out
 	FindingReplicaRebuilding = "replica_rebuilding" // a suspended replica is being rebuilt from a good copy
-	FindingSyncLagWaived     = "sync_lag_waived"    // new writes reach only a minority of disks until a rebuild ends
+	FindingWritesWait        = "writes_wait"        // a shard refuses writes with BUSY, because its majority needs a replica that is being rebuilt
 	FindingRoomNeeded        = "room_needed"        // a store has no room for a second copy of a shard that it must rebuild
 	FindingConflict          = "conflict"           // processes disagree about the cluster's past, as after a start on copied volumes
 	FindingTxnStuck          = "txn_stuck"          // a transaction has held locks for over 10 s; the entry has the shard that decides it
 	FindingShardTimeAhead    = "shard_time_ahead"   // the time of shards is ahead of the stores' clocks, so their keys do not expire
 	FindingKeysExpiredEarly  = "keys_expired_early" // clocks that were ahead may have ended TTLs early
 
-	FindingDurabilityChanging = "durability_changing" // a change of raft.log or wal.sync waits for stores
+	FindingDurabilityChanging = "durability_changing" // a change of the durability waits for stores or shards
+	NoticeMajorityPending     = "majority_pending"    // in the default mode, only leaders sync the writes of some shards, as before feature level 16
 	FindingLeasesChanging     = "leases_changing"     // a change of reads.lease waits for stores, or must be repeated
 	// FindingFlagIgnored means that a daemon's flag has no effect, because the cluster's settings differ from it.
 	// That is only a note, unless the flag asks for writes to survive a power failure and the settings do not
@@ -53,7 +55,7 @@ const (
 
 	FindingEtcdHeadLost  = "etcd_head_lost"  // the record with the revision of an etcd is missing or damaged
 	FindingEtcdTrimLag   = "etcd_trim_lag"   // the compacted history of an etcd is not being removed in time
-	NoticeEtcdDurability = "etcd_durability" // the cluster serves an etcd without raft.log=disk, so it is less durable than etcd
+	NoticeEtcdDurability = "etcd_durability" // the cluster serves an etcd in the fast mode, so it is less durable than etcd
 
 	NoticeKeyspacesBlocked  = "keyspaces_blocked"  // keys with reserved prefixes prevent databases and namespaces
 	NoticeNamespaceRemoving = "namespace_removing" // a namespace is being removed

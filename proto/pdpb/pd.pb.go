@@ -1178,8 +1178,10 @@ type ReplicaReport struct {
 	// A snapshot has failed for lack of disk space, and would fit in place of this copy: the bytes that are
 	// missing to keep both.
 	RoomNeeded uint64 `protobuf:"varint,110,opt,name=room_needed,json=roomNeeded,proto3" json:"room_needed,omitempty"`
-	// From a leader: it accepts writes that most voters cannot sync, because one of them is being rebuilt.
+	// Only 1.0.0-rc.4 sets and reads it.
 	SyncLagWaived bool `protobuf:"varint,111,opt,name=sync_lag_waived,json=syncLagWaived,proto3" json:"sync_lag_waived,omitempty"`
+	// The rebuild has begun, so the replica applies and syncs nothing.
+	Frozen bool `protobuf:"varint,112,opt,name=frozen,proto3" json:"frozen,omitempty"`
 	// From a leader: how far the shard's time is ahead of the stores' clocks, if that exceeds their allowed skew.
 	TimeAheadS uint64 `protobuf:"varint,134,opt,name=time_ahead_s,json=timeAheadS,proto3" json:"time_ahead_s,omitempty"`
 	// From a leader: the latest faults of the clocks that may have ended TTLs early, and what the last reset did.
@@ -1483,6 +1485,13 @@ func (x *ReplicaReport) GetRoomNeeded() uint64 {
 func (x *ReplicaReport) GetSyncLagWaived() bool {
 	if x != nil {
 		return x.SyncLagWaived
+	}
+	return false
+}
+
+func (x *ReplicaReport) GetFrozen() bool {
+	if x != nil {
+		return x.Frozen
 	}
 	return false
 }
@@ -5119,8 +5128,12 @@ type ClusterStatusResponse struct {
 	Processes []*ProcessStatus `protobuf:"bytes,90,rep,name=processes,proto3" json:"processes,omitempty"`
 	// Unlike the warnings, this does not depend on --insecure.
 	Authentication Authentication `protobuf:"varint,91,opt,name=authentication,proto3,enum=miruvor.pd.v1.Authentication" json:"authentication,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// In all shards, a majority syncs each write before it is acknowledged.
+	MajoritySync bool `protobuf:"varint,92,opt,name=majority_sync,json=majoritySync,proto3" json:"majority_sync,omitempty"`
+	// In the default mode of durability: the shards that have not reported that.
+	ShardsWithoutMajoritySync uint32 `protobuf:"varint,93,opt,name=shards_without_majority_sync,json=shardsWithoutMajoritySync,proto3" json:"shards_without_majority_sync,omitempty"`
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *ClusterStatusResponse) Reset() {
@@ -5312,6 +5325,20 @@ func (x *ClusterStatusResponse) GetAuthentication() Authentication {
 		return x.Authentication
 	}
 	return Authentication_AUTHENTICATION_UNSPECIFIED
+}
+
+func (x *ClusterStatusResponse) GetMajoritySync() bool {
+	if x != nil {
+		return x.MajoritySync
+	}
+	return false
+}
+
+func (x *ClusterStatusResponse) GetShardsWithoutMajoritySync() uint32 {
+	if x != nil {
+		return x.ShardsWithoutMajoritySync
+	}
+	return 0
 }
 
 type Finding struct {
@@ -6445,7 +6472,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12?\n" +
 	"\n" +
 	"durability\x18\x05 \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\n" +
-	"durability\"\x96\f\n" +
+	"durability\"\xae\f\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\x04R\x04peer\x121\n" +
@@ -6490,7 +6517,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\adiffers\x18S \x01(\bR\adiffers\x12\x1f\n" +
 	"\vroom_needed\x18n \x01(\x04R\n" +
 	"roomNeeded\x12&\n" +
-	"\x0fsync_lag_waived\x18o \x01(\bR\rsyncLagWaived\x12!\n" +
+	"\x0fsync_lag_waived\x18o \x01(\bR\rsyncLagWaived\x12\x16\n" +
+	"\x06frozen\x18p \x01(\bR\x06frozen\x12!\n" +
 	"\ftime_ahead_s\x18\x86\x01 \x01(\x04R\n" +
 	"timeAheadS\x12B\n" +
 	"\x0eearly_expiries\x18\x87\x01 \x03(\v2\x1a.miruvor.pd.v1.EarlyExpiryR\rearlyExpiries\x124\n" +
@@ -6796,7 +6824,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tRouterAck\x12\x1f\n" +
 	"\vwants_state\x18\x01 \x01(\bR\n" +
 	"wantsState\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xf9\a\n" +
+	"\x14ClusterStatusRequest\"\xdf\b\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.miruvor.pd.v1.ClusterSettingsR\bsettings\x12?\n" +
@@ -6823,7 +6851,9 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\abackups\x18P \x03(\v2\x1b.miruvor.pd.v1.BackupStatusR\abackups\x12\x12\n" +
 	"\x04mode\x18Q \x01(\tR\x04mode\x12:\n" +
 	"\tprocesses\x18Z \x03(\v2\x1c.miruvor.pd.v1.ProcessStatusR\tprocesses\x12E\n" +
-	"\x0eauthentication\x18[ \x01(\x0e2\x1d.miruvor.pd.v1.AuthenticationR\x0eauthentication\"\xc0\x01\n" +
+	"\x0eauthentication\x18[ \x01(\x0e2\x1d.miruvor.pd.v1.AuthenticationR\x0eauthentication\x12#\n" +
+	"\rmajority_sync\x18\\ \x01(\bR\fmajoritySync\x12?\n" +
+	"\x1cshards_without_majority_sync\x18] \x01(\rR\x19shardsWithoutMajoritySync\"\xc0\x01\n" +
 	"\aFinding\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04todo\x18\x02 \x01(\tR\x04todo\x12\x16\n" +

@@ -91,6 +91,18 @@ func (m *ReplicaReport) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xb0
 	}
+	if m.Frozen {
+		i--
+		if m.Frozen {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x7
+		i--
+		dAtA[i] = 0x80
+	}
 	if m.SyncLagWaived {
 		i--
 		if m.SyncLagWaived {
@@ -1145,6 +1157,9 @@ func (m *ReplicaReport) SizeVT() (n int) {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.RoomNeeded))
 	}
 	if m.SyncLagWaived {
+		n += 3
+	}
+	if m.Frozen {
 		n += 3
 	}
 	if m.TimeAheadS != 0 {
@@ -2479,6 +2494,26 @@ func (m *ReplicaReport) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				}
 			}
 			m.SyncLagWaived = bool(v != 0)
+		case 112:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Frozen", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Frozen = bool(v != 0)
 		case 134:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field TimeAheadS", wireType)

@@ -10,8 +10,10 @@ image:
 shards: 16 # initial ones; docs/operations/stores.md shows how to split them
 clusterDomain: cluster.local
 
-# The durability of a new cluster; see docs/operations/durability.md#power-failures. To change that of an
-# existing one, run miructl config set, and then update or remove these values.
+# The mode of a new cluster; see docs/operations/durability.md#modes. To change that of an existing one,
+# run miructl cluster durability, and then update or remove this value.
+durability: "" # default if empty, or fast, disk
+# The two settings that make up a mode. Set either these or durability.
 raft:
   log: "" # memory if empty, or disk
 wal:
@@ -56,7 +58,7 @@ backup:
   flags: [] # further ones, such as --rate=50MiB
   memory: 512Mi
 
-# With a location, a pod runs miructl standby follow. The cluster must be new, and raft.log must be disk.
+# With a location, a pod runs miructl standby follow. The cluster must be new, and not in the fast mode.
 standby:
   location: "" # s3://BUCKET/PREFIX of the primary's continuous backup
   existingSecret: "" # as for backup

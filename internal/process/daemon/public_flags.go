@@ -18,7 +18,7 @@ var (
 	// contain a secret.
 	publicTypes = strings.Fields("bool duration float64 int int32 int64 size uint uint32 uint64")
 	// publicChoices are the flags that accept only a few fixed words or a duration, and so cannot hold a secret.
-	publicChoices = strings.Fields(`copied-raft-log log-format log-level raft-log redis-multi-key redis-notify-keyspace-events
+	publicChoices = strings.Fields(`copied-raft-log durability log-format log-level raft-log redis-multi-key redis-notify-keyspace-events
 		redis-pipelines tls-client-auth wal-sync wal-sync-interval`)
 	// publicAddresses lists the flags that hold addresses. The public page /flags shows such a value only if it
 	// matches plainAddresses. A URL does not match, because it could contain a password.

@@ -22,10 +22,12 @@ func flags(f *pflag.FlagSet, c *pd.Config) {
 		"etcd client `addresses` of running placement drivers to join; needs an empty directory, and replaces a dead driver of the same name")
 	f.BoolVar(&c.Alone, "alone", false, "remove all other placement drivers, which must be permanently lost; applies once, until a start without this flag")
 	f.StringSliceVar(&c.EtcdEndpoints, "etcd-endpoints", nil, "use the etcd at these `addresses` instead of an embedded one")
+	f.StringVar(&c.Durability, "durability", "", "the `mode` of a new cluster: default (a majority syncs each write), "+
+		"fast (a power failure can lose the last writes) or disk (Raft logs on disk); miructl cluster durability changes it later")
 	f.StringVar(&c.RaftLog, "raft-log", "", "`where` the stores of a new cluster keep the Raft log: "+
-		"memory (default) or disk (synced on a majority before acknowledgement); miructl config changes it later")
+		"memory (default) or disk; --durability sets this too")
 	f.StringVar(&c.WALSync, "wal-sync", "", "`when` the stores of a new cluster sync applied writes: always (before they respond), "+
-		"interval or never (default always, but interval with --raft-log=disk); miructl config changes it later")
+		"interval or never (default always, but interval with --raft-log=disk); --durability sets this too")
 	f.DurationVar(&c.WALSyncInterval, "wal-sync-interval", 0, "`time` between syncs of --wal-sync=interval (default 200ms)")
 	f.BoolVar(&c.ReadsLease, "reads-lease", false, "leaders serve reads under leases, without a quorum check: faster, but assumes bounded clock drift")
 	f.StringVar(&c.AdminPasswordFile, "admin-password-file", "",

@@ -26,7 +26,7 @@ type Daemon struct {
 
 	EtcdClientAddr, EtcdPeerAddr string
 	InitialStores, Shards        int
-	RaftLog, WALSync             string
+	Durability, RaftLog, WALSync string
 
 	RedisAddr, HTTPAddr, SentinelAddr, SentinelMasterAddr string
 	// EtcdAddr opens a router's port for etcd's API. Take it from [Planner.NewAddr].
@@ -135,6 +135,7 @@ func (d Daemon) Args(more ...string) (args []string) {
 	add("pd", d.PD)
 	add("initial-stores", d.InitialStores)
 	add("shards", d.Shards)
+	add("durability", d.Durability)
 	add("raft-log", d.RaftLog)
 	add("wal-sync", d.WALSync)
 	return append(append(args, d.flags...), more...)

@@ -110,7 +110,7 @@ func TestALocationStartsAFollower(t *testing.T) {
 	if got := render(t).deployments; len(got) > 0 {
 		t.Errorf("without a location there are %d deployments", len(got))
 	}
-	r := render(t, "--set=raft.log=disk,backup.location=s3://b/copy,backup.recipients={age1x},standby.location=s3://b/prod,standby.identitySecret=key")
+	r := render(t, "--set=backup.location=s3://b/copy,backup.recipients={age1x},standby.location=s3://b/prod,standby.identitySecret=key")
 	for name, want := range map[string]string{
 		"miruvor-backup":  "miructl backup follow s3://b/copy --users --every=10s --recipient=age1x",
 		"miruvor-standby": "miructl standby follow s3://b/prod --identity=/etc/miruvor/identity/identity",
@@ -175,8 +175,10 @@ func TestBadValuesAreRefusedByName(t *testing.T) {
 		"etcd.namespace=a/b":      "namespace",
 		"pd.config.raft-log=disk": "sets raft-log itself",
 
-		"standby.location=s3://b/prod":              "needs raft.log=disk",
-		"tls.existingSecret=a,tls.issuerRef.name=b": "exclude each other",
+		"standby.location=s3://b/prod,durability=fast": "rules out the fast mode",
+		"standby.location=s3://b/prod,wal.sync=never":  "rules out the fast mode",
+		"durability=fast,raft.log=disk":                "remove those two values",
+		"tls.existingSecret=a,tls.issuerRef.name=b":    "exclude each other",
 	} {
 		if out, err := template("--set=" + values); err == nil || !strings.Contains(out, want) {
 			t.Errorf("%s: want an error with %q, got %v: %.300s", values, want, err, out)

@@ -298,10 +298,11 @@ func TestAnUpgradePassesOnlyTheDurabilityThatWasSet(t *testing.T) {
 	before := render(t)
 	for values, want := range map[string][]string{
 		"image.tag=next":                  nil,
+		"durability=fast":                 {"durability: fast"},
 		"raft.log=disk,wal.sync=interval": {"raft-log: disk", "wal-sync: interval"},
 	} {
 		config := render(t, installed(t, before, "--set="+values)...).configs["miruvor-pd"].Data["miruvor.yaml"]
-		if got := regexp.MustCompile(`(raft-log|wal-sync).*`).FindAllString(config, -1); !slices.Equal(got, want) {
+		if got := regexp.MustCompile(`(durability:|raft-log|wal-sync).*`).FindAllString(config, -1); !slices.Equal(got, want) {
 			t.Errorf("%s: the drivers get %q, want %q", values, got, want)
 		}
 	}

@@ -17,32 +17,34 @@ func TestEndToEndDurabilityChangesUnderLoad(t *testing.T) {
 	c := planCluster(t, 3, 2)
 	c.begin()
 	admin := console{c, t.TempDir()}
-	admin.expect("cluster status", 0, "wal.sync=always")
+	admin.expect("cluster durability", 0, "default: a majority syncs each write")
+	admin.expect("cluster durability safe", 2, "choose default, fast or disk")
+	admin.expect("cluster durability fast", 2, "can then lose the writes")
 	admin.expect("config set wal.sync sometimes", 3, "choose always, interval or never")
 	admin.expect("config set wal.sync interval", 2, "can then lose the writes")
 	replicaIDs := c.peersOf(1)
 	stopWriters := c.startWriters()
-	c.awaitWaitAOF("*2\r\n:1\r\n:0")
+	c.awaitWaitAOF("*2\r\n:1\r\n:1")
 
-	admin.run("config set wal.sync interval --yes")
-	admin.expect("cluster status", 0, "wal.sync=interval")
+	expectText(t, c.ctl("cluster", "durability", "fast", "--yes"), "fast: a power failure can lose")
 	c.awaitWaitAOF("-ERR WAITAOF cannot")
 	c.pd.kill()
-	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk")
+	c.pd.spec.Args = append(c.pd.spec.Args, "--durability=disk")
 	c.pd.start()
-	admin.expect("cluster health", 6, "ignores --raft-log=disk")
+	admin.expect("cluster health", 6, "ignores --durability=disk")
+	expectText(t, c.ctl("cluster", "durability", "default"), "default: a majority syncs each write")
 
-	admin.expect("config set raft.log disk", 0, "raft.log is now disk")
-	c.moveLogs(admin)
-	admin.expect("cluster status", 0, "raft.log=disk")
+	admin.expect("cluster durability disk", 7, "one more step remains")
+	c.moveLogs(admin, "disk")
+	admin.expect("cluster durability disk", 0, "disk: a majority syncs each write")
+	admin.expect("cluster status", 0, "wal.sync=interval")
 	c.awaitWaitAOF("*2\r\n:1\r\n:1")
 	admin.expect("cluster health", 0, "ignores --raft-log-dir")
 	expectSegments(t, c.stores[0].logDir, filepath.Join(c.stores[0].dataDir, "raft"))
 
-	admin.expect("config set wal.sync always", 0, "wal.sync is now always")
-	admin.expect("cluster status", 0, "wal.sync=always")
-	admin.expect("config set raft.log memory", 0, "raft.log is now memory") // no confirmation is needed
-	c.moveLogs(admin)
+	admin.expect("config set raft.log memory", 2, "can then lose the writes") // this order would pass through the fast mode
+	c.moveLogs(admin, "default")
+	admin.expect("cluster durability default", 0, "default: a majority syncs each write")
 	expectSegments(t, filepath.Join(c.stores[0].dataDir, "raft"), c.stores[0].logDir)
 
 	stopWriters()
@@ -52,12 +54,14 @@ func TestEndToEndDurabilityChangesUnderLoad(t *testing.T) {
 	}
 }
 
-// moveLogs restarts the stores as health asks, the first of them without a graceful stop.
-func (c *cluster) moveLogs(admin console) {
+// moveLogs selects a mode, and restarts the stores as that command and health ask. It kills the first.
+func (c *cluster) moveLogs(admin console, mode string) {
 	c.t.Helper()
 	for i, left := range []string{"stores 1, 2 and 3", "stores 2 and 3", "store 3"} {
+		admin.expect("cluster durability "+mode, 7, "restart "+left+", one at a time")
 		admin.expect("cluster health", 6, "restart "+left+", one at a time")
-		admin.expect("cluster status", 0, "raft.log=memory")
+		admin.expect("cluster status -o json", 0, `"durability": "default"`)
+		admin.expect("cluster status -o json", 0, `"majority_sync": true`)
 		admin.expect(fmt.Sprint("store ok-to-stop ", i+1), 0, "can be stopped")
 		if i == 0 {
 			c.stores[i].kill()

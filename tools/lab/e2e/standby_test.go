@@ -34,8 +34,6 @@ type region struct {
 
 func startRegion(t *testing.T, authority tlstest.Authority) *region {
 	c, _ := planProtected(t, authority)
-	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk")
-	c.stores[0].logBesideData()
 	etcdAddr := planner(t).NewAddr()
 	c.router.spec.Args = append(c.router.spec.Args, "--etcd-addr="+etcdAddr)
 	c.begin()

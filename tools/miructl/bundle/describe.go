@@ -106,7 +106,7 @@ func (t *Target) readSetup(ctx context.Context, r record) (*Setup, error) {
 	}
 	if len(pd.Keys()) > 0 && runs(driverUnit) {
 		s.Driver, s.Members = pd.Text("name"), pd.List("initial-cluster")
-		s.Creation = Creation{RaftLog: pd.Text("raft-log"), ReadsLease: pd.Text("reads-lease") == "true"}
+		s.Creation = Creation{Durability: pd.Text("durability"), RaftLog: pd.Text("raft-log"), ReadsLease: pd.Text("reads-lease") == "true"}
 		err = errors.Join(err, checkLayout(config, "pd", m.DriverAddr()))
 		if peer := pd.Text("etcd-peer-addr"); s.Driver == "" || (peer != "" && !strings.HasSuffix(peer, ":7512")) || len(pd.List("etcd-endpoints")) > 0 {
 			err = errors.Join(err, errors.New("pd needs a name, and the embedded etcd with its default ports"))

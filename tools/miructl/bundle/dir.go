@@ -205,7 +205,7 @@ func (d Dir) loadOrCreate(plan Plan) (State, error) {
 		return s, fmt.Errorf("%s belongs to the cluster of %s, "+
 			"which miructl cluster add-machine, move-machine, replace-machine and retire-machine change. %s", d, current, remedy)
 	case plan.Creation != Creation{} && plan.Creation != s.Plan.Creation:
-		return s, fmt.Errorf("%s belongs to a cluster that starts with another --raft-log or --reads-lease. %s", d, remedy)
+		return s, fmt.Errorf("%s belongs to a cluster that starts with another --durability, --raft-log or --reads-lease. %s", d, remedy)
 	case plan.allCombined() && !s.Plan.allCombined():
 		return s, fmt.Errorf("%s belongs to a cluster with separate routers: leave out --combined, and switch machines with miructl cluster combine", d)
 	}

@@ -140,7 +140,7 @@ func TestRepeatedCommandsChangeNothing(t *testing.T) {
 	_, err := dir.Init([]string{"10.0.0.1", "10.0.0.2", "10.0.0.4"}, o)
 	expectError(t, err, "belongs to the cluster of "+threeHosts)
 	_, err = dir.Init(strings.Fields(threeHosts), bundle.Options{Creation: bundle.Creation{RaftLog: "disk"}})
-	expectError(t, err, "another --raft-log")
+	expectError(t, err, "another --durability, --raft-log")
 	if !maps.Equal(first, contents(string(dir))) {
 		t.Error("a further init changed the directory")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/authority"
+	"github.com/miruvor/miruvor/proto/metapb"
 )
 
 const (
@@ -91,6 +92,8 @@ func (m Machine) member() string { return m.Driver + "=" + net.JoinHostPort(m.Ho
 
 // Creation holds the flags that have an effect only at the first start of the cluster.
 type Creation struct {
+	// Durability is the mode that --durability has selected, if any.
+	Durability string `json:"durability,omitempty"`
 	// RaftLog says whether the Raft logs are kept in memory or on disk (--raft-log). If it is empty, the placement
 	// driver's default applies.
 	RaftLog    string `json:"raft_log,omitempty"`
@@ -239,6 +242,9 @@ func (p *Plan) validate() error {
 	}
 	if len(p.drivers()) == 0 {
 		return errors.New("no machine has a placement driver")
+	}
+	if _, err := metapb.DurabilityMode(p.Creation.Durability).Settings(); p.Creation.Durability != "" && err != nil {
+		return fmt.Errorf("--durability %q: %w", p.Creation.Durability, err)
 	}
 	if !slices.Contains([]string{"", "memory", "disk"}, p.Creation.RaftLog) {
 		return fmt.Errorf("--raft-log %q: choose memory or disk", p.Creation.RaftLog)

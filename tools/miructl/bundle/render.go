@@ -72,6 +72,9 @@ func (b *Bundle) config(listen string, shares Shares, mode Mode) string {
 		line("  # admin-password-file, shards, raft-log and reads-lease apply only when the cluster is created.")
 		line("  admin-password-file: %s", passwordFile)
 		line("  shards: %d", min(max(16, 4*len(b.Plan.initialMachines())), 256))
+		if b.Plan.Creation.Durability != "" {
+			line("  durability: %s # for a running cluster, use miructl cluster durability", b.Plan.Creation.Durability)
+		}
 		if b.Plan.Creation.RaftLog != "" {
 			line("  raft-log: %s", b.Plan.Creation.RaftLog)
 		}

@@ -93,7 +93,7 @@ var cases = []testCase{
 	{"health", "failed pending", "0 of 1 shard", func(s *scene) { s.Status.ShardsFullyReplicated = 0 }},
 	{"health", "unknown pending", "waiting for stores", func(s *scene) { s.Status.Phase = "waiting for stores" }},
 
-	{"durability", "failed", "miructl config set wal.sync always", (*scene).syncAtIntervals},
+	{"durability", "failed", "miructl cluster durability default", (*scene).syncAtIntervals},
 	{"durability", "failed pending", "confirmed", func(s *scene) {
 		s.syncAtIntervals()
 		s.Settings = []*pdpb.Setting{{Name: "wal.sync", Value: "always"}}
@@ -102,10 +102,15 @@ var cases = []testCase{
 		s.syncAtIntervals()
 		s.Settings = []*pdpb.Setting{{Name: "raft.log", Value: "disk"}}
 	}},
-	{"durability", "passed", "raft.log=disk", func(s *scene) {
+	{"durability", "passed", "the disk mode: a majority syncs", func(s *scene) {
 		s.syncAtIntervals()
 		s.Status.Settings.Durability.RaftLog = metapb.RaftLog_RAFT_LOG_DISK
 	}},
+	{"durability", "passed", "only leaders sync until feature level 16", func(s *scene) { s.Status.Level = &pdpb.LevelStatus{Level: 15} }},
+	{"durability", "unknown pending", "1 shard yet to confirm", func(s *scene) {
+		s.Status.Level, s.Status.ShardsWithoutMajoritySync = &pdpb.LevelStatus{Level: 16}, 1
+	}},
+	{"durability", "passed", "the default mode: a majority syncs", func(s *scene) { s.Status.MajoritySync = true }},
 	{"durability", "unknown", "release", func(s *scene) { s.Status.Settings = nil }},
 
 	{"zones", "failed", "store label 2 zone=", func(s *scene) { s.Stores[1].Store.Labels = nil }},

@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/adminview"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -33,23 +35,28 @@ func checkHealth(f Facts) Result {
 }
 
 // checkDurability fails if a power failure could lose acknowledged writes. A changed durability setting counts only
-// once all stores have confirmed it.
+// once all stores have confirmed it, and the default mode once all shards have.
 func checkDurability(f Facts) Result {
 	if f.Status.Settings == nil {
 		return unknown("the placement driver does not report its settings").do(otherRelease)
 	}
-	held := adminview.ClusterOf(f.Status).Settled
-	mode := fmt.Sprintf("raft.log=%s, wal.sync=%s", held.RaftLog, held.WALSync)
+	held := adminview.PromiseOf(f.Status)
+	mode := fmt.Sprintf("the %s mode: %s", held.Durability, held.Meaning)
 	switch {
-	case held.WALSync == "always", held.RaftLog == "disk":
+	case held.MajoritySync:
 		return pass("%s", mode)
+	case held.Durability == metapb.DurabilityDefault && level.Of(f.Status.Level.GetLevel()) < level.MajoritySync:
+		// The cluster is as safe as before its upgrade, whose steps may depend on this check.
+		return pass("%s", mode)
+	case held.Durability == metapb.DurabilityDefault:
+		return unknown("%s", mode).do("%s", todoOr("")).pendingIf(true)
 	case f.setting("wal.sync") == "always":
-		return fail("%s holds until all stores have confirmed the new settings", mode).
+		return fail("the fast mode holds until all stores have confirmed the new settings").
 			do("see miructl cluster health for the stores that have not").pendingIf(true)
 	case f.setting("raft.log") == "disk":
-		return fail("%s holds until all stores have moved their logs to disk", mode).do("restart the stores that miructl cluster health names")
+		return fail("the fast mode holds until all stores have moved their logs to disk").do("restart the stores that miructl cluster health names")
 	}
-	return fail("with %s, a power failure can lose acknowledged writes", mode).do("run miructl config set wal.sync always")
+	return fail("in the fast mode, a power failure can lose acknowledged writes").do("run miructl cluster durability default")
 }
 
 func (f Facts) setting(name string) string {

@@ -29,7 +29,8 @@ shards              2 of 2 have a leader
                     0 of 2 fully replicated   3 replicas each
 placement drivers   127.0.0.1:7510            leader
 router              127.0.0.1:7400            metrics 7403
-durability          raft.log=memory           wal.sync=interval, every 200 ms
+durability          fast                      a power failure can lose the last writes
+                    raft.log=memory           wal.sync=interval, every 200 ms
 reads               reads.lease=off
 
 ! store 3 is down for 6 m
@@ -70,7 +71,7 @@ func TestClusterStatusShowsDurabilityAndReadSettings(t *testing.T) {
 		f.start(t)
 		for output, want := range map[string][]string{
 			"table": {"raft.log=disk ", "wal.sync=always\n", "reads.lease=on\n"},
-			"json":  {`"raft_log": "disk"`, `"wal_sync": "always"`, `"reads_lease": true`},
+			"json":  {`"durability": "disk"`, `"majority_sync": true`, `"raft_log": "disk"`, `"wal_sync": "always"`, `"reads_lease": true`},
 		} {
 			got := f.run("cluster", "status", "-o", output)
 			for _, each := range want {

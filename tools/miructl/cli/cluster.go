@@ -42,7 +42,7 @@ func newCluster(e *env) *cobra.Command {
 	addSection(cmd, "Change machines", newAddMachine(e), newMoveMachine(e), newReplaceMachine(e), newRetireMachine(e),
 		newClusterCombine(e), newClusterSeparate(e))
 	addSection(cmd, "Renew certificates and keys", newRenew(e), newRotateCA(e), newRotateBackupKey(e))
-	addSection(cmd, "Intervene", newMode(e), newForgetRouter(e), newAcceptDrivers(e), newResetTime(e))
+	addSection(cmd, "Intervene", newMode(e), newDurability(e), newForgetRouter(e), newAcceptDrivers(e), newResetTime(e))
 	return cmd
 }
 
@@ -117,7 +117,7 @@ func (v clusterView) show(out io.Writer) {
 	if hint := levelView(v.Level).hint(); hint != "" {
 		rows = append(rows, table.Row{"feature level", fmt.Sprint(v.Level.Level), hint})
 	}
-	rows = append(rows, settledRows(v.Settled)...)
+	rows = append(rows, settledRows(v.Promise, v.Settled)...)
 	grid(out, nil, rows)
 	fmt.Fprintln(out)
 	v.showIssues(out)

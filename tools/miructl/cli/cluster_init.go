@@ -38,7 +38,7 @@ AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`,
 	c, s3Options := newPlanChange(e, cmd), addS3ServerFlags(cmd)
 	location := cmd.Flags().String("backup", "", "keep a continuous backup at this `location`: s3://BUCKET/PREFIX, or a directory of the first machine")
 	cmd.Flags().StringSliceVar(&o.CertHosts, "cert-host", nil, "further `hosts` for all certificates, such as a load balancer")
-	cmd.Flags().StringVar(&o.Creation.RaftLog, "raft-log", "", "`where` stores keep the Raft log: memory or disk (default memory)")
+	addDurabilityFlags(cmd, &o.Creation.Durability, &o.Creation.RaftLog)
 	cmd.Flags().BoolVar(&o.Creation.ReadsLease, "reads-lease", false, "leaders serve reads under leases; config set reads.lease changes it later")
 	cmd.Flags().BoolVar(&o.Combined, "combined", false, "run each router in the process of its store: faster, but the two fail together")
 	cmd.Flags().BoolVar(&o.Etcd.Open, "etcd", false, "also serve etcd's API, on port 2379; --etcd=false closes that port again")

@@ -27,6 +27,7 @@
 //	`store get`, `drain`, `remove`, `label`          store_admin.go
 //	`store ok-to-stop`; `before-stop`                store_stop.go; store_stop_hook.go
 //	the user and certificate of `namespace create`   namespace_user.go
+//	the steps of `cluster durability`                tools/miructl/durability
 //	the conditions of `cluster check`                tools/miructl/checklist
 //	the tables of `shard ls` and `shard get`         shard_view.go; their flags, and `shard key`: shard.go
 //	moves of a shard, the tables of `rebalance`      shard_admin.go

@@ -18,8 +18,8 @@ var changingCommands = map[string]string{
 	"certs":       "init",
 	"certs issue": "client node",
 	"client":      "kill",
-	"cluster": "accept-drivers add-machine adopt combine forget-router init install mode move-machine renew replace-machine report reset-time " +
-		"retire-machine rotate-backup-key rotate-ca separate",
+	"cluster": "accept-drivers add-machine adopt combine durability forget-router init install mode move-machine renew replace-machine report " +
+		"reset-time retire-machine rotate-backup-key rotate-ca separate",
 	"cluster level": "raise",
 	"config":        "set",
 	"export":        "etcd redis",

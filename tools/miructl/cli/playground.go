@@ -65,7 +65,7 @@ func addPlaygroundFlags(cmd *cobra.Command, c *playground.Config) {
 	flags := cmd.Flags()
 	flags.IntVar(&c.Stores, "stores", 3, "storage nodes")
 	flags.IntVar(&c.Shards, "shards", 16, "shards of a new cluster, at most 1024 for every three stores")
-	flags.StringVar(&c.RaftLog, "raft-log", "", "where the stores of a new cluster keep their Raft logs: memory (default) or disk")
+	addDurabilityFlags(cmd, &c.Durability, &c.RaftLog)
 	flags.BoolVar(&c.ReadsLease, "reads-lease", false, "enable lease reads in a new cluster")
 	flags.BoolVar(&c.Combined, "combined", false, "run a router in the process of each store, in place of the separate one")
 	flags.StringVar(&c.DataDir, "data-dir", filepath.Join("data", "playground"), "`directory` of the data and logs")

@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/internal/adminview"
 )
 
-// settledRows returns two table rows: the durability settings that are currently in effect, and whether leaders serve
+// settledRows returns the table rows for the mode of durability and its settings in effect, and for whether leaders serve
 // reads under a lease.
-func settledRows(v adminview.Settled) []table.Row {
+func settledRows(p adminview.Promise, v adminview.Settled) []table.Row {
 	sync, lease := "wal.sync="+v.WALSync, "off"
 	if v.WALSyncIntervalMS > 0 {
 		sync += fmt.Sprintf(", every %d ms", v.WALSyncIntervalMS)
@@ -19,7 +19,8 @@ func settledRows(v adminview.Settled) []table.Row {
 		lease = "on"
 	}
 	return []table.Row{
-		{"durability", "raft.log=" + v.RaftLog, sync},
+		{"durability", p.Durability, p.Meaning},
+		{"", "raft.log=" + v.RaftLog, sync},
 		{"reads", "reads.lease=" + lease, ""},
 	}
 }

@@ -58,7 +58,7 @@ func newStandbyFollow(e *env) *cobra.Command {
 		Short: "Make a new cluster the standby of a continuous backup, and keep it current",
 		Long: `Load the newest state of another cluster's continuous backup, and apply each further
 delta, with its namespaces and users. The cluster serves reads and refuses writes.
-It must be empty at first, and have raft.log=disk. Your own user stays as it is.
+It must be empty at first, and not in the fast mode. Your own user stays as it is.
 
 Started again, it goes on where it stopped. If deltas are missing, it reloads from the
 newest base. It ends when the cluster is promoted, and with exit code 6 if the primary
@@ -146,8 +146,8 @@ func newStandbyReload(e *env) *cobra.Command {
 continuous backup. Whatever only this cluster holds is lost. Then start standby follow.
 
 Use it to fail back to a former primary, or if standby follow has stopped because the
-primary was recovered. The cluster must be a standby or read-only, and have
-raft.log=disk. Nothing changes until all files are verified. If the command is
+primary was recovered. The cluster must be a standby or read-only, and not in
+the fast mode. Nothing changes until all files are verified. If the command is
 interrupted, run it again. It needs the role admin.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}

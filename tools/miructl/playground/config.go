@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/proto/metapb"
 )
 
 // Config configures a playground. If only the fields BinDir and Out are set, the result is the same as `miructl
@@ -18,6 +19,8 @@ type Config struct {
 	Stores int
 	// Shards is how many shards a new cluster is made with. Default 16.
 	Shards int
+	// Durability is the mode of a new cluster: "default", "fast" or "disk".
+	Durability string
 	// RaftLog says where a new cluster keeps its Raft logs: "memory" or "disk". The default is "memory".
 	RaftLog string
 	// ReadsLease makes the leaders of a new cluster serve reads under leases.
@@ -102,6 +105,9 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
+	if _, err := metapb.DurabilityMode(c.Durability).Settings(); c.Durability != "" && err != nil {
+		return fmt.Errorf("--durability %s: %w", c.Durability, err)
+	}
 	switch {
 	case c.Stores < 1 || c.Stores > maxStores:
 		return fmt.Errorf("--stores %d: choose 1 to %d", c.Stores, maxStores)

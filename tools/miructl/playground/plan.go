@@ -54,7 +54,9 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	p, ports := plan{dir: dir}, &planner{launch.Planner{BinDir: c.BinDir}, c}
 	// Do not substitute a default if c.RaftLog is empty. The driver would then always get the flag --raft-log. If
 	// the user later changed the cluster setting raft.log, cluster health would warn that the flag is ignored.
-	driver := ports.at(110).Driver(launch.Daemon{DataDir: filepath.Join(dir, "pd-1"), InitialStores: c.Stores, Shards: c.Shards, RaftLog: c.RaftLog})
+	driver := ports.at(110).Driver(launch.Daemon{
+		DataDir: filepath.Join(dir, "pd-1"), InitialStores: c.Stores, Shards: c.Shards, Durability: c.Durability, RaftLog: c.RaftLog,
+	})
 	p.pd = p.node(c, "placement driver", "pd-1", driver, "--name=pd-1", c.memoryFlag(memory.MinDriver), fmt.Sprint("--reads-lease=", c.ReadsLease))
 
 	for n := 1; n <= c.Stores; n++ {

@@ -100,6 +100,7 @@ func TestConfigIsBounded(t *testing.T) {
 		"--stores":      {Stores: maxStores + 1},
 		"--shards":      {Shards: -1},
 		"--port-base":   {PortBase: 80},
+		"--durability":  {Durability: "safe"},
 		"--raft-log":    {RaftLog: "tape"},
 		"--no-password": {Listen: netip.IPv4Unspecified()},
 	} {

@@ -61,7 +61,7 @@ func New(c Config) (*Playground, error) {
 
 func (p *Playground) prepare(dir string) error {
 	p.reused = p.config.reused()
-	logs, err := raftLogs(dir, p.config.logStartBytes(), p.config.RaftLog == "disk")
+	logs, err := raftLogs(dir, p.config.logStartBytes(), p.config.RaftLog == "disk" || p.config.Durability == "disk")
 	if err != nil {
 		return err
 	}

@@ -55,6 +55,9 @@ miruvor.yaml: |
     admin-password-file: /etc/miruvor/admin/password
     shards: {{ $.Values.shards }}
     {{- /* A flag that differs from the settings of an existing cluster would be an issue in its health. */}}
+    {{- with $.Values.durability }}
+    durability: {{ . }}
+    {{- end }}
     {{- with $.Values.raft.log }}
     raft-log: {{ . }}
     {{- end }}

@@ -120,7 +120,7 @@ spec:
     {{- end }}
     {{- if $store }}
     # The size reserves nothing. The store keeps the log within its share of --memory.
-    # The volume is there with raft.log=disk too, because miructl config set can change that.
+    # The volume is there in the disk mode too, because miructl cluster durability can change that.
     - name: raft-log
       emptyDir: {medium: Memory, sizeLimit: {{ $values.memory }}}
     {{- end }}

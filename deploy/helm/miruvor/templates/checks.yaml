@@ -37,7 +37,7 @@ is looked up, because Helm's user may lack the permission for a ClusterIssuer. A
   {{- end }}
   {{- $files := include "miruvor.files" (list $ $component) }}
   {{- range $flag, $_ := $values.config }}
-    {{- if or (has $flag (list "name" "advertise-addr" "label" "raft-log" "wal-sync")) (gt (len (splitList (print " " $flag ": ") $files)) 2) }}
+    {{- if or (has $flag (list "name" "advertise-addr" "label" "durability" "raft-log" "wal-sync")) (gt (len (splitList (print " " $flag ": ") $files)) 2) }}
       {{- fail (printf "the chart sets %s itself: remove it from %s.config, and see values.yaml" $flag $component) }}
     {{- end }}
   {{- end }}
@@ -81,6 +81,10 @@ A manager that has applied the whole object has not scaled it, and neither has F
   {{- end }}
 {{- end }}
 
-{{- if and (.Values.standby | default dict).location (ne .Values.raft.log "disk") }}
-{{- fail "standby.location needs raft.log=disk, or a power failure could lose changes unnoticed" }}
+{{- if and .Values.durability (or .Values.raft.log .Values.wal.sync) }}
+{{- fail "durability selects raft.log and wal.sync: remove those two values" }}
+{{- end }}
+{{- $fast := or (eq (.Values.durability | default "") "fast") (and (ne .Values.raft.log "disk") (has .Values.wal.sync (list "interval" "never"))) }}
+{{- if and (.Values.standby | default dict).location $fast }}
+{{- fail "standby.location rules out the fast mode of durability, in which a power failure could lose changes unnoticed" }}
 {{- end }}

@@ -4,12 +4,13 @@ import (
 	"cmp"
 
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
 const errNotSynced = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled. " +
-	"It needs wal.sync=always or raft.log=disk, and placement drivers of this release: see miructl cluster status"
+	"The cluster must not have the fast mode: see miructl cluster durability"
 
 func waitAOFCommand() command {
 	return command{
@@ -57,7 +58,7 @@ func parseWaitAOF(args [][]byte) (needsLocal bool, errText string) {
 // syncedDisks returns how many disks have synced a write by the time the write is acknowledged.
 func (s *Server) syncedDisks() int {
 	switch durability := s.durability(); {
-	case durability.LogOnDisk():
+	case durability.LogOnDisk(), durability.SurvivesPowerFailure() && s.reportedPolicy().GetMajoritySync():
 		return s.config.Store.Status().Copies/2 + 1
 	case durability.SurvivesPowerFailure():
 		return 1
@@ -66,9 +67,11 @@ func (s *Server) syncedDisks() int {
 }
 
 // durability returns what all stores guarantee, as last reported by the placement driver. It is nil if that is unknown.
-func (s *Server) durability() *metapb.Durability {
+func (s *Server) durability() *metapb.Durability { return s.reportedPolicy().GetDurability() }
+
+func (s *Server) reportedPolicy() *pdpb.AccessPolicy {
 	if policy := s.config.Guard.Policy(); policy != nil {
-		return policy.Record().GetDurability()
+		return policy.Record()
 	}
 	return nil
 }

@@ -23,6 +23,8 @@ func TestWAITAOFCountsOnlyDisksThatAreCertain(t *testing.T) {
 		g.Enforce(&pdpb.AccessPolicy{Durability: durability})
 		resptest.Exchange(t, c, "waitaof 1 0 0; "+resptest.CallArgs+"waitaof 0 2 0", want)
 	}
+	g.Enforce(&pdpb.AccessPolicy{Durability: pdpb.DefaultDurability(), MajoritySync: new(true)})
+	resptest.Exchange(t, c, "waitaof 1 1 0", "*2 :1 :1")
 	resptest.Exchange(t, c, "waitaof 2 0 0; waitaof 0 -1 0; waitaof 0 0 -1; waitaof x 0 0", "-ERR -ERR -ERR -ERR")
 }
 

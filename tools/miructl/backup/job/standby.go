@@ -49,7 +49,7 @@ type Standby struct {
 
 // Follow applies the primary's incremental backups to the standby until ctx ends or the cluster is promoted.
 func (r *Standby) Follow(ctx context.Context) error {
-	err := r.checkRaftLog(ctx)
+	err := r.checkDurability(ctx)
 	for err == nil && ctx.Err() == nil {
 		err = r.run(ctx, func(ctx context.Context, s *backup.Standby) error {
 			ctx, r.reconnect = context.WithCancel(ctx)
@@ -69,17 +69,17 @@ func (r *Standby) Follow(ctx context.Context) error {
 	return standbyError(err)
 }
 
-// checkRaftLog refuses a cluster whose Raft logs are in memory. After a power failure such a cluster could lack some
+// checkDurability refuses a cluster in the fast mode. After a power failure such a cluster could lack some
 // writes of an incremental backup, and still record that backup as applied.
-func (r *Standby) checkRaftLog(ctx context.Context) error {
+func (r *Standby) checkDurability(ctx context.Context) error {
 	return r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		status, err := pd.ClusterStatus(ctx)
 		if err != nil {
 			return r.Cluster.Explain(err)
 		}
-		if adminview.ClusterOf(status).RaftLog != "disk" {
-			return exit.Negative(errors.New("a standby needs its Raft log on disk, or a power failure could lose changes unnoticed: " +
-				"run `miructl config set raft.log disk`, and restart its stores"))
+		if !status.Settings.GetDurability().SurvivesPowerFailure() {
+			return exit.Negative(errors.New("a standby cannot have the fast mode of durability, in which a power failure could lose changes unnoticed: " +
+				"run `miructl cluster durability default`"))
 		}
 		return nil
 	})

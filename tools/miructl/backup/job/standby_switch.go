@@ -66,7 +66,7 @@ func HalfLoaded(at backup.StandbyStatus) string {
 // Reload replaces all keys and namespaces with the newest state of the backup. It replaces the users too, if the
 // backup has them. It asks for confirmation first, unless "confirmed" is true.
 func (r *Standby) Reload(ctx context.Context, confirmed bool) (result StandbyResult, err error) {
-	if err := r.checkRaftLog(ctx); err != nil {
+	if err := r.checkDurability(ctx); err != nil {
 		return result, err
 	}
 	err = r.run(ctx, func(ctx context.Context, s *backup.Standby) error {

@@ -250,6 +250,7 @@ function Settings({ state: { cluster } }: { state: State }) {
           ["Phase", cluster.phase],
           ["Leading placement driver", cluster.pd_leader],
           ["Feature level", cluster.feature_level.level],
+          ["Durability", `${cluster.durability}: ${cluster.durability_meaning}`],
           ["Raft log", cluster.raft_log],
           ["WAL sync", cluster.wal_sync],
         ]}

@@ -66,6 +66,8 @@ export interface Cluster {
   standby?: { location: string; state: "current" | "late" | "seeding" | "stopped"; lag_seconds: number };
   replicas_wanted: number;
   feature_level: { level: number };
+  durability: string;
+  durability_meaning: string;
   raft_log: string;
   wal_sync: string;
 }

@@ -94,6 +94,8 @@ function snapshotAt(tick: number): Snapshot {
         standby: { location: "s3://backups/prod", state: "current", lag_seconds: 11.4 },
         replicas_wanted: 3,
         feature_level: { level: 5 },
+        durability: "fast",
+        durability_meaning: "a power failure can lose the last writes",
         raft_log: "memory",
         wal_sync: "interval",
       },
