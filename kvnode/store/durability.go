@@ -51,8 +51,8 @@ func SyncOf(d *metapb.Durability) (SyncPolicy, time.Duration) {
 	d = d.Settled()
 	switch d.WalSync {
 	case metapb.WalSync_WAL_SYNC_ALWAYS:
-		// Even SyncAlways needs the periodic sync. This policy syncs before it answers a write, but only leaders
-		// answer writes. So followers rely on the periodic sync to stay within MaxSyncLag.
+		// Even SyncAlways needs the periodic sync. It covers the followers that no leader asks for a sync,
+		// and the entries for which no client waits.
 		return SyncAlways, defaultSyncEvery
 	case metapb.WalSync_WAL_SYNC_NEVER:
 		return SyncNever, defaultSyncEvery

@@ -92,9 +92,9 @@ func newMetrics(r prometheus.Registerer, quiesced, skew func() float64) *metrics
 		runs:            counter("apply_runs_total", "Runs of committed entries applied. Divide by apply_batches_total for runs per batch."),
 		appliedBytes:    counter("apply_bytes_total", "Bytes of the entries applied."),
 
-		responseSyncs:   counter("response_syncs_total", "Syncs that responses waited for. One sync serves all responses that wait."),
+		responseSyncs:   counter("response_syncs_total", "Syncs that responses waited for, here or at a leader. One sync serves all that wait."),
 		pacedWrites:     counter("paced_writes_total", "Writes that waited until most replicas had applied earlier costly writes of their namespace."),
-		syncLagRefusals: counter("sync_lag_refusals_total", "Writes refused because most replicas had not synced earlier ones for 2 s."),
+		syncLagRefusals: counter("sync_lag_refusals_total", "Writes refused because most replicas had not synced earlier ones for 2 s, or could not."),
 
 		leasedReads: counter("leased_reads_total", "Reads that were served under a lease."),
 		lapsedReads: counter("lapsed_reads_total", "Reads that fell back to ReadIndex because their lease expired."),

@@ -36,7 +36,7 @@ func TestFramesMatchTheProtoEncoding(t *testing.T) {
 				e.GetJoin() != sent[i].Join || e.GetWant() != sent[i].Want || e.GetSleep() != sent[i].Quiesce ||
 				len(e.GetDead()) != len(sent[i].Dead) || e.GetNonce() != sent[i].Nonce || e.GetClock() != sent[i].Clock ||
 				e.GetAgreedTime() != sent[i].AgreedTime || e.GetStamp() != sent[i].Stamp || e.GetEcho() != sent[i].Echo ||
-				e.GetDisk() != sent[i].Disk ||
+				e.GetDisk() != sent[i].Disk || e.GetSyncTo() != sent[i].SyncTo || e.GetSyncedTo() != sent[i].SyncedTo ||
 				e.GetSyncedSequence() != sent[i].Synced || e.GetChecksTerms() != sent[i].ChecksTerms || !proto.Equal(e.GetTermCheck(), sent[i].TermCheck) {
 				t.Fatalf("envelope %d %v became %v", i, sent[i], e)
 			}
@@ -141,6 +141,7 @@ func anyEnvelope() *rapid.Generator[Envelope] {
 		e.Synced = number.Draw(t, "synced")
 		e.Disk = peerpb.DiskState(rapid.Int32Range(0, 2).Draw(t, "disk"))
 		e.AgreedTime = number.Draw(t, "agreed time")
+		e.SyncTo, e.SyncedTo = number.Draw(t, "sync to"), number.Draw(t, "synced to")
 		e.Stamp, e.Echo = number.Draw(t, "stamp"), number.Draw(t, "echo")
 		e.Clock, e.ChecksTerms = number.Draw(t, "clock"), rapid.Bool().Draw(t, "checks terms")
 		e.Room = peerpb.DiskRoom(rapid.Int32Range(0, 2).Draw(t, "room"))
