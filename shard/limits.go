@@ -93,8 +93,10 @@ const (
 	maxLag = 128
 )
 
-// These limits are for the appends that a follower gets late, because the other one syncs (synclag_spared.go).
+// These limits are for asking only one of two followers to sync (synclag_requests.go, synclag_spared.go).
 const (
+	// syncRaceTicks (1 s) is how often both are asked although neither is late, to find out which is quicker.
+	syncRaceTicks = 20
 	// maxSparedBytes is a size at which a message of its own costs little for each byte.
 	maxSparedBytes = 64 << 10
 	// maxSparedParts leaves room in Raft's window, in which each part counts as a message in flight. It also lets

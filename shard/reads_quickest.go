@@ -22,11 +22,14 @@ import (
 // QuickestStores remembers which of two stores was first to answer a read round in this tick. In a group of three,
 // one follower's answer is enough. So for the rest of the tick, leaders ask only the follower on the quicker store.
 //
-// It remembers the same for the syncs that leaders request (R98).
+// It remembers the same for the syncs that leaders request, but for longer, because asking both costs a sync (R98).
 //
 // All replicas of a worker share one QuickestStores, so that their heartbeats go to the same store in one message.
 // The zero value is ready for use.
-type QuickestStores struct{ ofPair, syncing map[storePair]ident.StoreID }
+type QuickestStores struct {
+	ofPair, syncing map[storePair]ident.StoreID
+	ticks           int
+}
 
 // storePair holds the stores of a group's two followers, the lower ID first.
 type storePair [2]ident.StoreID
@@ -39,7 +42,9 @@ func pairOf(followers [2]ident.PeerID) storePair {
 // Tick forgets which stores were quickest. The first read rounds of the new tick will measure that again.
 func (q *QuickestStores) Tick() {
 	clear(q.ofPair)
-	clear(q.syncing)
+	if q.ticks++; q.ticks%syncRaceTicks == 0 {
+		clear(q.syncing)
+	}
 }
 
 func (q *QuickestStores) note(followers [2]ident.PeerID, first ident.PeerID) {
@@ -49,14 +54,11 @@ func (q *QuickestStores) note(followers [2]ident.PeerID, first ident.PeerID) {
 	q.ofPair[pairOf(followers)] = first.Store()
 }
 
-// noteSyncing keeps the first store of a tick, so that the other one's followers can batch their work.
 func (q *QuickestStores) noteSyncing(followers [2]ident.PeerID, first ident.PeerID) {
 	if q.syncing == nil {
 		q.syncing = map[storePair]ident.StoreID{}
 	}
-	if pair := pairOf(followers); q.syncing[pair] == 0 {
-		q.syncing[pair] = first.Store()
-	}
+	q.syncing[pairOf(followers)] = first.Store()
 }
 
 // roundReceivers decides which followers are asked to confirm the current read round.

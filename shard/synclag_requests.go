@@ -10,8 +10,8 @@ import (
 // syncRequests is the state with which a leader asks followers to sync the entries for which clients wait (R98). Left
 // alone, a follower applies late and syncs five times a second.
 //
-// In a group of three voters one follower suffices. So only the first request after a tick goes to both, and the later
-// ones go to the store that has reported first. Each tick repeats what is still open, to all followers. Requests affect
+// In a group of three voters one follower suffices. So a request goes to both only now and then, and otherwise to the
+// store that has last reported first. Each tick repeats what is still open, to all followers. Requests affect
 // only speed: they may be lost, and only reports settle an entry.
 type syncRequests struct {
 	// inherited is the last entry of earlier terms. Former leaders may have left any of those unsettled.

@@ -76,6 +76,7 @@ func TestAFollowerThatStopsSyncingDelaysOneWriteByOneTick(t *testing.T) {
 	x.expectSent(x.tick(), []ident.PeerID{x.b}, both)
 	x.reportSync(x.b)
 	for range 3 {
+		x.config.Quickest.noteSyncing([2]ident.PeerID{x.b, x.c}, x.c)
 		x.expectSent(x.awaitedPut(), both, both)
 		x.reportSync(x.b)
 		x.tick()

@@ -265,8 +265,8 @@ const (
 	// unsynced writes, the log's journal records can restore them. Linux leaves a write unsynced for up to 30 s, so
 	// archiveAge must be longer than that.
 	//
-	// tightArchiveAge applies instead when disk space is short. It must exceed 2 s, because a majority syncs each
-	// acknowledged write within that time (R52).
+	// tightArchiveAge applies instead when disk space is short. It must exceed 2 s, because a leader refuses
+	// writes once its followers' syncs lag by that much (R52).
 	archiveAge, tightArchiveAge = time.Minute, 3 * time.Second
 	// inheritedAge is how long the write-ahead logs from before the last restart are kept. After an outage, a replica
 	// on a machine that starts late may need their journal records to catch up. tightInheritedAge applies instead
