@@ -128,8 +128,8 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 			"redis", "--only=peers,combined", "--kvrocks=/nowhere", "--valkey=redis-server", "--callers=2", "--keys=20", "--rounds=1", "--window=1ms",
 		}, "one client: MSET of 10, in a namespace"},
 		"durability": {[]string{
-			"durability", "--only=loopback", "--callers=2", "--keys=20", "--rounds=1", "--window=1ms",
-		}, "get, 1 caller beside 16 writers"},
+			"durability", "--only=loopback", "--callers=2", "--keys=20", "--rounds=1", "--window=1ms", "--before=" + bin,
+		}, "default of --before"},
 		"capacity": {[]string{
 			"capacity", "--stores=3", "--shards-per-store=1", "--callers-per-store=2", "--keys-per-store=20", "--restore-keys=50", "--rounds=1", "--window=20ms",
 		}, "Capacity for transfers"},

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -17,6 +18,8 @@ import (
 // Layout describes a cluster of Miruvor with one placement driver.
 type Layout struct {
 	Stores, Routers, Shards int
+	// BinDir, if set, has the binaries of another release, which run in place of the given ones.
+	BinDir string
 	// WALSync is the value of wal.sync. Empty means the default.
 	WALSync string
 	// LogOnDisk selects raft.log=disk.
@@ -59,7 +62,7 @@ func Daemons(ctx context.Context, binDir string, l Layout, warnings io.Writer) (
 	if err != nil {
 		return nil, err
 	}
-	s := &starter{Layout: l, cluster: c, binDir: binDir, warnings: warnings}
+	s := &starter{Layout: l, cluster: c, binDir: cmp.Or(l.BinDir, binDir), warnings: warnings}
 	if l.Remote() {
 		s.planner.NextPort = l.SSH.PortBase
 	}

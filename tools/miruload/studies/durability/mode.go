@@ -40,12 +40,17 @@ type mode struct {
 	value []byte
 }
 
-func modesOf(l cluster.Layout) []*mode {
-	interval, always, disk := l, l, l
-	interval.WALSync = "interval"
-	always.WALSync = "always"
+// modes returns a cluster of the layout for each mode, beginning with the default.
+func (s *study) modes(l cluster.Layout) []*mode {
+	fast, disk, before := l, l, l
+	fast.WALSync = "interval"
 	disk.LogOnDisk = true
-	return []*mode{{name: "wal.sync=interval", layout: interval}, {name: "wal.sync=always", layout: always}, {name: "raft.log=disk", layout: disk}}
+	before.BinDir = s.Before
+	modes := []*mode{{name: "default", layout: l}, {name: "fast", layout: fast}, {name: "disk", layout: disk}}
+	if s.Before != "" {
+		modes = append(modes, &mode{name: "default of --before", layout: before})
+	}
+	return modes
 }
 
 // start starts the cluster and connects to it. It then gives an initial value to every key that the benchmark will

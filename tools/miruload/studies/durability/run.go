@@ -1,7 +1,7 @@
-// Package durability measures the cost of the settings wal.sync and raft.log. It uses three environments: plain
+// Package durability measures the cost of the three modes of durability. It uses three environments: plain
 // loopback, TLS, and the simulated latencies of three availability zones (run.go).
 //
-// In each environment, every combination of settings gets its own cluster (mode.go). The clusters are measured one
+// In each environment, every mode gets its own cluster (mode.go). The clusters are measured one
 // after another, and this is repeated several times. Results are compared only within one repetition.
 package durability
 
@@ -23,7 +23,7 @@ func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
 		Name:  "durability",
-		Short: "Measure what wal.sync=always and raft.log=disk cost beside wal.sync=interval",
+		Short: "Compare the cost of the three modes of durability: default, fast and disk",
 		Long: `Measures puts, and gets beside writers of other keys, in each mode of durability:
 on loopback, with TLS, and as in three zones of a cloud. There a round trip to a
 store takes 1 ms longer and a sync 2 ms, which needs strace. The directory for
@@ -33,6 +33,7 @@ temporary files (TMPDIR) must be on a disk.`,
 			runner.Number(f, &s.Keys, "keys", 100_000, "keys that the puts choose from")
 			runner.Number(f, &s.Window, "window", 3*time.Second, "time of each measurement")
 			runner.Number(f, &s.Rounds, "rounds", 3, "measurements of each load")
+			f.StringVar(&s.Before, "before", "", "also measure the default mode of the binaries in this `directory`, such as those of the last release")
 		},
 		Run: s.introduce,
 		Tables: []runner.Table{
@@ -47,6 +48,7 @@ type study struct {
 	*runner.Runner
 	Callers []int
 	Keys    int
+	Before  string
 }
 
 // zoneDelays are typical latencies for a cluster in three zones of one cloud region, with network-attached disks.
@@ -56,17 +58,17 @@ func (s *study) introduce(context.Context) (*result.Study, error) {
 	return &result.Study{Title: "The cost of durability", Intro: []string{fmt.Sprintf(
 		"Three stores with %d shards share the disk of TMPDIR. Callers of one Go client write %s keys with values of %d bytes, and read other keys. "+
 			"The modes take turns of %v, for %s. CPU is that of all servers for one call. "+
-			"Figures are medians of the rounds. Ratios divide by wal.sync=interval, and have the lowest and the highest in brackets.",
+			"Figures are medians of the rounds. Ratios divide by the default mode, and have the lowest and the highest in brackets.",
 		runner.Shards, report.Count(float64(s.Keys)), valueBytes, s.Window, plural.Of(s.Rounds, "round"))}}, nil
 }
 
 func (s *study) loopback(ctx context.Context) (result.Table, error) {
-	return s.compare(ctx, "On loopback", modesOf(cluster.Layout{}))
+	return s.compare(ctx, "On loopback", s.modes(cluster.Layout{}))
 }
 
 func (s *study) withTLS(ctx context.Context) (result.Table, error) {
-	plain := &mode{name: "wal.sync=always, without TLS", layout: cluster.Layout{WALSync: "always"}}
-	return s.compare(ctx, "With mutual TLS on every connection", append(modesOf(cluster.Layout{TLS: true}), plain))
+	plain := &mode{name: "default, without TLS"}
+	return s.compare(ctx, "With mutual TLS on every connection", append(s.modes(cluster.Layout{TLS: true}), plain))
 }
 
 func (s *study) zones(ctx context.Context) (result.Table, error) {
@@ -76,12 +78,12 @@ func (s *study) zones(ctx context.Context) (result.Table, error) {
 		s.Say("%s", note)
 		return result.Table{Title: title, Intro: note}, nil
 	}
-	modes := modesOf(cluster.Layout{Delays: zoneDelays})
+	modes := s.modes(cluster.Layout{Delays: zoneDelays})
 	table, err := s.compare(ctx, title, modes)
 	if err != nil {
 		return table, err
 	}
-	table.Intro, err = describeDelays(modes[1].cluster)
+	table.Intro, err = describeDelays(modes[0].cluster)
 	return table, err
 }
 
