@@ -27,8 +27,8 @@ func (m *mutant) runChaos(overlay string, files []string) error {
 	}
 	flags := strings.Fields(cmp.Or(m.chaosFlags, "--faults=last-word,amnesia,kill,router,alone"))
 	// Make the stores sync only at intervals. Some planted bugs omit or delay a sync, and syncing before every response
-	// would hide them.
-	flags = append(flags, "--wal-sync=interval", "--bin", bin, "--rounds", fmt.Sprint(m.rounds))
+	// would hide them. The flags of the patch come later, so they can choose another mode.
+	flags = append([]string{"--wal-sync=interval", "--bin", bin, "--rounds", fmt.Sprint(m.rounds)}, flags...)
 	out, err := exec.Command(filepath.Join(bin, "miruchaos"), flags...).CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != codeFound {
@@ -103,7 +103,7 @@ var daemons = map[string]struct {
 	main    string
 	sources []string
 }{
-	"miruvor-kvnode": {"./kvnode/cmd/miruvor-kvnode", []string{"kvnode/", "shard/"}},
+	"miruvor-kvnode": {"./kvnode/cmd/miruvor-kvnode", []string{"kvnode/", "shard/", "internal/coverage/"}},
 	"miruvor-pd":     {"./pd/cmd/miruvor-pd", []string{"pd/"}},
 	"miruvor-router": {"./router/cmd/miruvor-router", []string{"router/"}},
 }
