@@ -77,6 +77,15 @@ func startCluster(t *testing.T, stores, shards int, storeFlags ...string) *clust
 	return c
 }
 
+// startFastCluster is startCluster in the fast mode. A shard that has lost its logs there cannot recover without its last leader.
+func startFastCluster(t *testing.T, stores, shards int, storeFlags ...string) *cluster {
+	t.Helper()
+	c := planCluster(t, stores, shards, storeFlags...)
+	c.pd.spec.Args = append(c.pd.spec.Args, "--wal-sync=interval")
+	c.begin()
+	return c
+}
+
 // begin starts what was planned.
 func (c *cluster) begin() {
 	c.t.Helper()

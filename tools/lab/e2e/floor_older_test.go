@@ -2,10 +2,8 @@ package e2e
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -153,19 +151,10 @@ func (o *olderCluster) splitUntil(text string) {
 
 // mountOneDisk puts the directories of all processes on a disk of miruchaos, so that they lose power at one instant.
 func (o *olderCluster) mountOneDisk() *disk.Disk {
-	dir := filepath.Dir(o.pd.dataDir)
-	d, err := disk.Mount(dir, exec.Command(filepath.Join(o.newBin, "miruchaos"), "serve-disk", dir))
-	if errors.Is(err, disk.ErrNoFUSE) {
-		o.t.Skip(err)
-	}
-	if err != nil {
-		o.t.Fatal(err)
-	}
-	o.t.Cleanup(func() { d.Close() })
 	for _, p := range o.processes {
 		p.spec.Log = filepath.Join(o.dir, filepath.Base(p.spec.Log))
 	}
-	return d
+	return mountDisk(o.t, o.newBin, filepath.Dir(o.pd.dataDir))
 }
 
 // transfers is a load of transactions over shards. Each caller counts its own in several keys, and in a list.

@@ -11,7 +11,7 @@ func TestEndToEndTheReportOfLostWritesStays(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	const report = "in generation 2 from index"
-	c := startCluster(t, 3, 1)
+	c := startFastCluster(t, 3, 1)
 	c.loadNumbered(100)
 	c.awaitCaughtUp()
 	restartWithoutLogs := func(except *process) {

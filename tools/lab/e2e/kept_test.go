@@ -108,7 +108,7 @@ func TestEndToEndAKeptCopyOutlastsAForcedRecoveryAndADamagedBlock(t *testing.T) 
 	skipIfShort(t)
 	t.Parallel()
 	const keys = 5000
-	c, marker := console{startCluster(t, 3, 1, fewReplicas), t.TempDir()}, rand.Text()+rand.Text()+rand.Text()
+	c, marker := console{startFastCluster(t, 3, 1, fewReplicas), t.TempDir()}, rand.Text()+rand.Text()+rand.Text()
 	c.leadAllFrom(2)
 	c.loseWritesBySnapshots([]*process{c.stores[0], c.stores[2]}, func() {
 		c.loadNumbered(keys)

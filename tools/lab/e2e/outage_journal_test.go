@@ -13,10 +13,10 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
-// The only copy with the last writes cannot be read as a whole, and the intact copies are behind.
+// In the fast mode, the only copy with the last writes cannot be read as a whole, and the intact copies are behind.
 func TestEndToEndAPowerFailureAndAFlippedBitLoseNothing(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, 1, fewReplicas)
+	c := startFastCluster(t, 3, 1, fewReplicas)
 	cold := rand.Text() + rand.Text()
 	c.putRandom("a", 4)
 	c.ctl("kv", "put", "cold", cold)
@@ -113,8 +113,8 @@ func (c *cluster) putRandom(prefix string, keys int) {
 	}
 }
 
-// loseLogsAfterIncrements returns the leader of the only shard. One follower lacks all the increments, and the
-// other normally the last ones (R42).
+// loseLogsAfterIncrements returns the leader of the only shard. One follower lacks all the increments. In the fast
+// mode, the other normally lacks the last ones (R42).
 func (c *cluster) loseLogsAfterIncrements(n int) *process {
 	c.t.Helper()
 	conn, leader := redistest.Dial(c.t, c.router.redis), c.shardList()[0].LeaderStore

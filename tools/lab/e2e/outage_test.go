@@ -55,13 +55,12 @@ func TestEndToEndAllStoresLoseTheirLogsAtOnce(t *testing.T) {
 	c.awaitCaughtUp()
 }
 
-// All stores lose their logs and one stays down. Shards that others led recover without it.
-// For the rest it may have acknowledged more than the others have, so they stay down and
-// report why, until an operator accepts the loss.
+// In the fast mode, all stores lose their logs and one stays down. Shards that others led recover
+// without it. For the rest it may have acknowledged more than the others have, so they stay down
+// and report why, until an operator accepts the loss.
 func TestEndToEndShardsOfALostStoreWaitForAnOperator(t *testing.T) {
 	t.Parallel()
-	c := planCluster(t, 3, 8)
-	c.begin()
+	c := startFastCluster(t, 3, 8)
 	input := smallInput(t, 1_000)
 	c.beginLoad(input).wait()
 	followed := console{c, t.TempDir()}

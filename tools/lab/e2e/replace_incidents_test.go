@@ -148,7 +148,7 @@ func TestEndToEndAShardRecoversDuringAReplacement(t *testing.T) {
 func TestEndToEndAForcedRecoveryDeletesNoDirectory(t *testing.T) {
 	t.Parallel()
 	skipIfShort(t)
-	c := startCluster(t, 3, 1, fewReplicas)
+	c := startFastCluster(t, 3, 1, fewReplicas)
 	c.loadNumbered(100)
 	leader := c.stores[c.shardList()[0].LeaderStore-1]
 	c.losePower(c.stores...)

@@ -3,8 +3,6 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -63,20 +61,4 @@ func TestEndToEndTheWatchdogSeesBackgroundWork(t *testing.T) {
 			}
 		})
 	}
-}
-
-// mountFaultyDisk puts the data directory of a store that has not started on a disk of miruchaos.
-func (p *process) mountFaultyDisk() *disk.Disk {
-	dir := p.t.TempDir()
-	d, err := disk.Mount(dir, exec.Command(built(p.t, "miruchaos"), "serve-disk", dir))
-	if errors.Is(err, disk.ErrNoFUSE) {
-		p.t.Skip(err)
-	}
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	p.t.Cleanup(func() { d.Close() })
-	p.dataDir = filepath.Join(dir, "data")
-	p.replaceFlag("--data-dir", p.dataDir)
-	return d
 }
