@@ -51,9 +51,11 @@ func (s rebuildScene) damage(stores ...*process) {
 	s.awaitVerdict(6, "damaged")
 }
 
+const rebuiltLine = "replica rebuilt from a good copy"
+
 func (s rebuildScene) awaitRebuilt(stores ...*process) {
 	for _, p := range stores {
-		eventually(s.t, 3*time.Minute, "a rebuild", func() error { return lacksText(p.logText(), "replica rebuilt from a good copy") })
+		eventually(s.t, 3*time.Minute, "a rebuild", func() error { return lacksText(p.logText(), rebuiltLine) })
 	}
 }
 
@@ -79,44 +81,53 @@ func (s rebuildScene) keepWriting() (stop func() time.Duration) {
 	}
 }
 
-// Each rebuild takes 12 s.
-func TestEndToEndWritesGoOnDuringRebuilds(t *testing.T) {
+// beginSlowRebuilds returns a scene in which each rebuild takes 12 s.
+func beginSlowRebuilds(t *testing.T) rebuildScene {
+	return beginRebuildScene(planCluster(t, 3, 1, fewReplicas, "--snapshot-bytes-per-second=1048576"), 12)
+}
+
+// A copy syncs nothing while it is rebuilt, so writes would stop if both were rebuilt at the same time.
+func TestEndToEndWritesGoOnWhileTwoFollowersAreRebuilt(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	const waiver = "new writes reach the disks of only a minority"
-	for name, play := range map[string]func(rebuildScene){
-		"two damaged followers": func(s rebuildScene) {
-			s.damage(s.followers...)
-			s.awaitRebuilt(s.followers...)
-			if strings.Contains(s.leader.logText(), waiver) {
-				s.t.Error("the followers were frozen at the same time")
-			}
-		},
-		"beside a stopped store": func(s rebuildScene) {
-			s.followers[1].stop()
-			s.damage(s.followers[0])
-			s.healthNames("reach no majority of disks until a damaged copy is rebuilt")
-			s.awaitRebuilt(s.followers[0])
-			expectText(s.t, s.leader.logText(), waiver)
-			s.followers[1].start()
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := beginRebuildScene(planCluster(t, 3, 1, fewReplicas, "--snapshot-bytes-per-second=1048576"), 12)
-			stop := s.keepWriting()
-			defer func() {
-				pause := stop()
-				t.Logf("the longest pause of writes took %v", pause)
-				if pause > 5*time.Second {
-					t.Fail()
-				}
-			}()
-			play(s)
-			s.awaitHealthy()
-			s.awaitVerdict(0, "good replicas: 3 of 3")
-		})
+	s := beginSlowRebuilds(t)
+	stop := s.keepWriting()
+	defer func() {
+		pause := stop()
+		t.Logf("the longest pause of writes took %v", pause)
+		if pause > 5*time.Second {
+			t.Fail()
+		}
+	}()
+	s.damage(s.followers...)
+	s.awaitRebuilt(s.followers...)
+	s.awaitHealthy()
+	s.awaitVerdict(0, "good replicas: 3 of 3")
+}
+
+func TestEndToEndWritesWaitForARebuildThatTheirMajorityNeeds(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	s := beginSlowRebuilds(t)
+	damaged, stopped := s.followers[0], s.followers[1]
+	stopped.stop()
+	s.damage(damaged)
+	eventually(t, time.Minute, "a write to be refused", func() error {
+		got := miructl(t, "", s.router.addr, "kv", "put", "hot", "v", "--timeout=1s")
+		return lacksText(fmt.Sprintf("exit code %d: %s", got.code, got.err), "BUSY")
+	})
+	if got := redistest.Dial(t, s.router.redis).Do("GET", "cold0"); !strings.Contains(got, s.cold) {
+		t.Errorf("a key that a majority has synced reads as %.100q", got)
 	}
+	if strings.Contains(damaged.logText(), rebuiltLine) {
+		t.Error("the read has waited for the rebuild")
+	}
+
+	s.awaitRebuilt(damaged)
+	console{s.cluster, ""}.expect("kv put hot again", 0, "")
+	stopped.start()
+	s.awaitHealthy()
+	s.awaitVerdict(0, "good replicas: 3 of 3")
 }
 
 func (p *process) logText() string {
