@@ -112,10 +112,11 @@ func owns(route *pdpb.Route, key string) bool {
 var errIncomplete = errors.New("a scan ended without an error and lacks acknowledged keys")
 
 func (c *cluster) searchReplica(ctx context.Context, route *pdpb.Route, store uint64, prefix string, keys []string) error {
-	if store > uint64(len(c.stores)) {
+	p := c.storeWithID(store)
+	if p == nil {
 		return launch.Fatal(fmt.Errorf("a store lost its identity and registered again as store %d", store))
 	}
-	if err := findKeys(ctx, c.stores[store-1].addr, route, prefix, keys, nil); err != nil {
+	if err := findKeys(ctx, p.addr, route, prefix, keys, nil); err != nil {
 		return fmt.Errorf("scan shard %d on store %d: %w", route.Shard, store, err)
 	}
 	return nil

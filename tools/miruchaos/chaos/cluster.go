@@ -22,7 +22,7 @@ type cluster struct {
 	planner launch.Planner
 	dir     string // the directory that holds all data and logs
 	pd      *process
-	stores  []*process // in the order of their IDs, from 1
+	stores  []*process // in the order of their first IDs, from 1
 	// router is routers[0]. The default workload uses only one router.
 	router  *process
 	routers []*process
@@ -43,6 +43,9 @@ type cluster struct {
 	lock    verdict.Lock // checks every acquisition of the workload's distributed mutex, over the whole run
 	watched watchCounts
 
+	// lostDisks and lateStores count those faults, which take the stores in turn (majority.go).
+	lostDisks, lateStores int
+
 	localReads map[int]int // for each store's pid, how many reads it has served directly to its built-in router
 
 	// promise checks that the cluster serves requests whenever it claims to be healthy. It is nil in a cluster that
@@ -58,6 +61,16 @@ const (
 )
 
 func (c *cluster) stateful() []*process { return append([]*process{c.pd}, c.stores...) }
+
+// storeWithID returns nil if no store has that ID now. A store that has lost its disk returns with a new ID.
+func (c *cluster) storeWithID(id uint64) *process {
+	for _, p := range c.stores {
+		if p.storeID == id {
+			return p
+		}
+	}
+	return nil
+}
 
 // all lists all processes, in no particular order.
 func (c *cluster) all() []*process { return slices.Concat([]*process{c.pd}, c.routers, c.stores) }
@@ -104,17 +117,21 @@ func (c *cluster) put(ctx context.Context, key string, value []byte) error {
 }
 
 // replicaOf draws a store that has a replica of a key's shard.
-func (c *cluster) replicaOf(ctx context.Context, r *rand.Rand, key string) (route *pdpb.Route, store uint64, err error) {
+func (c *cluster) replicaOf(ctx context.Context, r *rand.Rand, key string) (route *pdpb.Route, store *process, err error) {
 	err = launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		routes, err := c.routes(ctx)
 		if err != nil {
 			return err
 		}
 		for _, route = range routes {
-			if owns(route, key) {
-				store = route.Peers[r.IntN(len(route.Peers))].Store
-				return nil
+			if !owns(route, key) {
+				continue
 			}
+			id := route.Peers[r.IntN(len(route.Peers))].Store
+			if store = c.storeWithID(id); store == nil {
+				return fmt.Errorf("shard %d has a replica on the unknown store %d", route.Shard, id)
+			}
+			return nil
 		}
 		return fmt.Errorf("no shard owns the key %s", key)
 	})

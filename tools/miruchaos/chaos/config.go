@@ -28,6 +28,8 @@ type Config struct {
 	Backups        bool // the workload tests a continuous backup and a standby cluster
 	// Changes selects a test that cuts the power while the durability settings change. That test does not use Faults.
 	Changes bool
+	// Reboots gives a store's machine a new boot ID at each power cut. That needs a special build of the store.
+	Reboots bool
 	// TxnSyncOff turns the setting txn.sync off. A power failure can then leave a transaction partly applied.
 	TxnSyncOff   bool
 	RaftLog      string        // where stores keep their Raft logs: "memory" or "disk"
@@ -89,8 +91,10 @@ func (c *Config) Validate() error {
 		return errors.New("--in-namespace is only for the queues: add --queues")
 	case c.Backups && c.has(ofClocks):
 		return errors.New("--faults skew moves the expiries that --backups checks: use --bank")
-	case slices.Contains(c.Faults, "forced-recovery") && (!c.Backups || c.Splits || c.Stores != replicas || c.RaftLog != "memory"):
-		return errors.New("--faults forced-recovery needs --backups, 3 stores and --raft-log=memory, without --splits")
+	case slices.Contains(c.Faults, "forced-recovery") && (!c.Backups || c.Splits || c.Stores != replicas || c.survivesAnyPowerCut()):
+		return errors.New("--faults forced-recovery needs --backups, 3 stores and --wal-sync=interval with the log in memory, without --splits")
+	case c.leavesAStoreOut() && (c.Stores < replicas || !c.survivesAnyPowerCut() || c.Splits):
+		return errors.New("--faults lost-disk and late-store need at least 3 stores, and --wal-sync=always or --raft-log=disk, without --splits")
 	case (c.Queues || c.Pipelines) && c.has(ofLoss):
 		return errors.New("--faults power-failure may lose acknowledged writes, which --queues and --pipelines do not allow")
 	case (c.has(ofLoss) || c.has(ofClocks)) && !c.Bank && !c.Queues && !c.Pipelines && !c.Backups:
@@ -109,6 +113,10 @@ func (c *Config) Validate() error {
 
 func (c *Config) has(class class) bool {
 	return slices.ContainsFunc(c.Faults, func(name string) bool { return faultNamed(name).class == class })
+}
+
+func (c *Config) leavesAStoreOut() bool {
+	return slices.Contains(c.Faults, "lost-disk") || slices.Contains(c.Faults, "late-store")
 }
 
 func (c *Config) needsFUSE() bool {

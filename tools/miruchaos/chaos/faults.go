@@ -67,6 +67,8 @@ var faults = []namedFault{
 	{"power-cut", ofPower, audited(powerCut)},
 	{"torn-writes", ofPower, audited(tornWrites)},
 	{"log-gap", ofPower, audited(logGap)},
+	{"lost-disk", ofPower, audited(lostDisk)},
+	{"late-store", ofPower, audited(lateStore)},
 	{"power-failure", ofLoss, powerFailure},
 	{"forced-recovery", ofLoss, forcedRecovery},
 	{"skew", ofClocks, skew},

@@ -108,7 +108,7 @@ func hang(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	}
 	err := c.expectIssues(ctx, &said, expected)
 	if err == nil && victim != c.router && len(c.stores) == replicas {
-		other := c.stores[int(victim.storeID)%len(c.stores)]
+		other := without(c.stores, victim)[0]
 		err = c.expectStopRefused(ctx, other)
 	}
 	return said, errors.Join(err, victim.signal(syscall.SIGCONT))

@@ -14,9 +14,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// forcedRecovery deletes the Raft logs of all stores, and restarts all stores but one. A shard does not recover by
-// itself if its leader was on the missing store. The test forces these shards to recover. They lose the writes that
-// only the missing store had applied.
+// forcedRecovery deletes the Raft logs of all stores, and restarts all stores but one. In the fast mode, a shard does
+// not recover by itself if its leader was on the missing store. The test forces these shards to recover. They lose
+// the writes that only the missing store had applied.
 func forcedRecovery(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	before, err := c.shards(ctx)
 	if err != nil {
@@ -88,7 +88,7 @@ func hasNewLoss(before, after []*metapb.Shard) bool {
 // showsReboots reports whether the stores must see a new boot ID after a power failure, as on real machines.
 // That needs a special build of the store.
 func (c *Config) showsReboots() bool {
-	return c.Changes || (c.Backups && slices.Contains(c.Faults, "power-failure"))
+	return c.Reboots || c.Changes || (c.Backups && slices.Contains(c.Faults, "power-failure"))
 }
 
 // reboot makes the store believe that its machine has rebooted, by changing the file from which it reads the

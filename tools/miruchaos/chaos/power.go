@@ -34,6 +34,15 @@ func tornWrites(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 // powerFailure cuts the power of all machines. With wal.sync=interval this loses the latest writes, but each
 // transaction must survive or be lost as a whole.
 func powerFailure(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
+	said, off, err := c.failPower(r)
+	if err != nil {
+		return said, err
+	}
+	return said, startLater(r, off)
+}
+
+// failPower cuts the power of all machines, and returns the processes that the caller must start again.
+func (c *cluster) failPower(r *rand.Rand) (said string, off []*process, err error) {
 	loss := disk.LoseAll
 	if r.IntN(3) == 0 {
 		loss = disk.LoseSome
@@ -43,10 +52,10 @@ func powerFailure(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	routers := c.routers[r.IntN(len(c.routers)+1):]
 	// Freeze the stores with SIGSTOP before their power is cut, so that they all stop working at the same moment.
 	if err := errors.Join(signalAll(syscall.SIGSTOP, c.stores), killAll(routers)); err != nil {
-		return "", err
+		return "", nil, err
 	}
-	said, err := c.cutPower(r, c.stateful(), loss)
-	return said + ", and killed " + plural.Of(len(routers), "router"), errors.Join(err, startAll(routers))
+	said, err = c.switchOff(r, c.stateful(), loss)
+	return said + ", and killed " + plural.Of(len(routers), "router"), append(c.stateful(), routers...), err
 }
 
 // expendable picks machines that can lose power together without losing acknowledged writes. Unless the settings make
@@ -63,11 +72,10 @@ func (c *cluster) expendable(r *rand.Rand) []*process {
 // loses the end of the previous log.
 func logGap(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	const key = "filler"
-	_, store, err := c.replicaOf(ctx, r, key)
+	_, victim, err := c.replicaOf(ctx, r, key)
 	if err != nil {
 		return "", err
 	}
-	victim := c.stores[store-1]
 	if err := victim.disk.StallAtLogSwitch(); err != nil {
 		return "", err
 	}
@@ -98,6 +106,15 @@ func logGap(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 }
 
 func (c *cluster) cutPower(r *rand.Rand, victims []*process, loss disk.Loss) (string, error) {
+	said, err := c.switchOff(r, victims, loss)
+	if err != nil {
+		return said, err
+	}
+	return said, startLater(r, victims)
+}
+
+// switchOff leaves the machines as a power cut does: without processes, logs in memory and unsynced data.
+func (c *cluster) switchOff(r *rand.Rand, victims []*process, loss disk.Loss) (string, error) {
 	said := fmt.Sprintf("cut the power of %s, losing %s", names(victims), loss)
 	if err := signalAll(syscall.SIGKILL, victims); err != nil {
 		return said, err
@@ -114,5 +131,5 @@ func (c *cluster) cutPower(r *rand.Rand, victims []*process, loss disk.Loss) (st
 			return said, err
 		}
 	}
-	return said, startLater(r, victims)
+	return said, nil
 }

@@ -37,11 +37,10 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 	if err := c.writeBallast(ctx); err != nil {
 		return "", err
 	}
-	route, store, err := c.replicaOf(ctx, r, ballastPrefix)
+	route, victim, err := c.replicaOf(ctx, r, ballastPrefix)
 	if err != nil {
 		return "", err
 	}
-	victim := c.stores[store-1]
 	said := "damaged a table of " + victim.name + " at a border"
 	// Repeat until the store has read a corrupted SST file. Many attempts are needed, because the file must come from
 	// a compaction. A compaction starts only after eight flushes, and each attempt causes one flush by restarting the
@@ -64,7 +63,7 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 		// before the scan does.
 		supervisor := supervise(ctx, victim)
 		err = c.expect(ctx, "the replica is not rebuilt", func(ctx context.Context) error {
-			err := c.searchReplica(ctx, route, store, ballastPrefix, c.ballast)
+			err := c.searchReplica(ctx, route, victim.storeID, ballastPrefix, c.ballast)
 			if errors.Is(err, errIncomplete) {
 				return launch.Fatal(err)
 			}

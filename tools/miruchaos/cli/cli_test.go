@@ -32,6 +32,7 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 		{"--stores=0", "at least one of each"},
 		{"--raft-log=tape", "--raft-log tape: there are memory, disk"},
 		{"--faults=power-cut --stores=1 --wal-sync=interval", "a power cut may lose writes"},
+		{"--faults=lost-disk --wal-sync=interval", "lost-disk and late-store need"},
 		{"--changes --wal-sync=never", "begins with the default durability"},
 		{"--faults=cut-store --stores=2", "use at least 3 stores"},
 		{"--faults=power-failure", "add --bank"},
@@ -96,13 +97,19 @@ func TestEndToEndFaultsOfStorageLoseNothing(t *testing.T) {
 			code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--shards=4", "--raft-log", c.raftLog,
 				"--in-order", "--faults", c.faults, fmt.Sprint("--rounds=", strings.Count(c.faults, ",")+1))
 			t.Log(out)
-			if strings.Contains(said, disk.ErrNoFUSE.Error()) {
-				t.Log(said)
-				t.Skip("needs /dev/fuse, and root or fusermount3 (apt-get install fuse3)")
-			}
+			skipWithoutFUSE(t, said)
 			expectSuccess(t, code, said)
 		})
 	}
+}
+
+// The short form of the runs of make power-cuts in which a store does not return with the others.
+func TestEndToEndAMajorityRecoversFromAPowerFailure(t *testing.T) {
+	bin := binaries(t)
+	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--shards=4", "--in-order", "--faults=late-store,lost-disk", "--rounds=2")
+	t.Log(out)
+	skipWithoutFUSE(t, said)
+	expectSuccess(t, code, said)
 }
 
 // The short form of make bad-disks: one fault for each way to heal.
@@ -117,10 +124,7 @@ func TestEndToEndAStoreWithABadDiskHeals(t *testing.T) {
 			code, out, said := miruchaos(t.Context(), "bad-disks", "--bin", bin, patient, "--logs", t.ArtifactDir(),
 				"--passes=1", "--only", fault+":leader:memory")
 			t.Log(out)
-			if strings.Contains(said, disk.ErrNoFUSE.Error()) {
-				t.Log(said)
-				t.Skip("needs /dev/fuse, and root or fusermount3 (apt-get install fuse3)")
-			}
+			skipWithoutFUSE(t, said)
 			expectSuccess(t, code, said)
 		})
 	}
@@ -184,6 +188,14 @@ func skipIfShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("too long for -short: make e2e runs it")
+	}
+}
+
+func skipWithoutFUSE(t *testing.T, said string) {
+	t.Helper()
+	if strings.Contains(said, disk.ErrNoFUSE.Error()) {
+		t.Log(said)
+		t.Skip("needs /dev/fuse, and root or fusermount3 (apt-get install fuse3)")
 	}
 }
 

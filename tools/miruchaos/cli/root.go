@@ -70,6 +70,7 @@ func newRoot(began *bool) *cobra.Command {
 	f.BoolVar(&c.Backups, "backups", false, "run a continuous backup and a standby, and check the state of every delta")
 	f.BoolVar(&c.Changes, "changes", false,
 		"change wal.sync or raft.log, and reads.lease, in each round, cut the power meanwhile, and check that a loss is announced and reported")
+	f.BoolVar(&c.Reboots, "reboots", false, "show the stores a new boot ID after each power cut; needs make skewclock")
 	f.BoolVar(&c.TxnSyncOff, "no-txn-sync", false, "set txn.sync to off; with --wal-sync=interval, --bank must then find half a transaction after a power-failure")
 	f.StringVar(&c.RaftLog, "raft-log", "memory", "where stores keep the Raft log: memory or disk")
 	f.StringVar(&c.WALSync, "wal-sync", "always", "`when` stores sync applied state: always, interval or never")

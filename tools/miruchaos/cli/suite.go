@@ -43,6 +43,8 @@ var suites = map[string][]string{
 	},
 	"link-faults": {"--rounds $ROUNDS --in-order --faults cut-store,cut-router,hang"},
 	"power-cuts": {
+		"--rounds $STORAGE_ROUNDS --in-order --faults lost-disk --reboots",
+		"--rounds $STORAGE_ROUNDS --in-order --faults late-store --reboots",
 		"--rounds $STORAGE_ROUNDS --in-order --faults power-cut,torn-writes,log-gap",
 		"--rounds $STORAGE_ROUNDS --in-order --faults power-cut,torn-writes,log-gap --raft-log disk --wal-sync interval",
 		"--rounds $STORAGE_ROUNDS --in-order --faults power-cut,torn-writes,log-gap --wal-sync interval",

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Loss says which unsynced changes are lost in a power cut.
+// Loss says what is lost in a power cut.
 type Loss string
 
 // The kinds of loss.
@@ -21,6 +21,8 @@ const (
 	// LoseLogTail loses only the unsynced end of RocksDB's second-newest write-ahead log. The newest log and all
 	// other files survive.
 	LoseLogTail Loss = "the unsynced end of the older write-ahead log"
+	// LoseDisk leaves an empty disk, as a replacement would be.
+	LoseDisk Loss = "all files"
 )
 
 // ErrNoFUSE means that this machine does not let the user mount.

@@ -107,6 +107,13 @@ func TestDurableNamesSurvive(t *testing.T) {
 	s.expect(map[string]string{"a/b/c/file": "text"})
 }
 
+func TestALostDiskIsEmptyAndWorks(t *testing.T) {
+	s := mount(t)
+	s.must(durable.WriteFile(s.path("old"), []byte("text"), 0o600), s.disk.PowerOff(), s.disk.PowerOn(disk.LoseDisk, 0))
+	s.must(durable.WriteFile(s.path("new"), []byte("text"), 0o600), s.disk.PowerOff(), s.disk.PowerOn(disk.LoseAll, 0))
+	s.expect(map[string]string{"old": absent, "new": "text"})
+}
+
 func TestARandomLossLeavesHolesButKeepsSyncedData(t *testing.T) {
 	s := mount(t)
 	const files = 20

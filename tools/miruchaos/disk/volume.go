@@ -90,6 +90,9 @@ func (v *volume) powerOff() {
 }
 
 func (v *volume) powerOn(loss Loss, seed uint64) {
+	if loss == LoseDisk {
+		v.root = newInode(v.root.number, v.root.mode)
+	}
 	r := rand.New(rand.NewPCG(seed, 0))
 	v.root.cut(func(n *inode) {
 		switch {
