@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/tools/miructl/durability"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -75,7 +74,7 @@ func (v durabilityView) show(out io.Writer) {
 	switch {
 	case len(v.Restart) > 0:
 		fmt.Fprintf(out, "To reach the %s mode, restart %s, one at a time. `miructl store ok-to-stop` says when a store may stop.\n",
-			v.Target, phrase.Stores(v.Restart))
+			v.Target, durability.Result(v).RestartInWords())
 	case v.Waits != "":
 		fmt.Fprintf(out, "The change to the %s mode waits for %s. See `miructl cluster health`.\n", v.Target, v.Waits)
 	}

@@ -37,6 +37,9 @@ type Result struct {
 	Rerun bool `json:"run_again,omitempty"`
 }
 
+// RestartInWords names the stores that must restart, of which there must be some.
+func (r Result) RestartInWords() string { return storesInWords(r.Restart) }
+
 // Change is one run of the command.
 type Change struct {
 	Cluster  *admin.Cluster

@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/text/plural"
-	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -101,13 +100,25 @@ func (s state) result(mode metapb.DurabilityMode) Result {
 	changing := s.plan.IsChanging()
 	switch lacking := s.status.ShardsWithoutMajoritySync; {
 	case changing && len(s.unconfirmed) > 0:
-		r.Waits = "a confirmation by " + phrase.Stores(s.unconfirmed)
+		r.Waits = "a confirmation by " + storesInWords(s.unconfirmed)
 	case changing && len(s.unmoved) > 0 && proto.Equal(s.plan.Assigned, s.plan.Target):
-		r.Restart, r.Waits = s.unmoved, "a restart of "+phrase.Stores(s.unmoved)
+		r.Restart, r.Waits = s.unmoved, "a restart of "+storesInWords(s.unmoved)
 	case mode == metapb.DurabilityDefault && lacking > 0 && !s.awaitsLevel():
 		r.Waits = plural.Of(lacking, "shard") + " to sync on a majority"
 	case changing, r.Rerun, r.Durability != mode:
 		r.Waits = "the stores to use the new settings"
 	}
 	return r
+}
+
+// storesInWords returns "store 2" or "stores 2 and 3".
+func storesInWords(ids []ident.StoreID) string {
+	var names []string
+	for _, id := range ids {
+		names = append(names, id.String())
+	}
+	if len(names) == 1 {
+		return "store " + names[0]
+	}
+	return "stores " + plural.List(names)
 }
