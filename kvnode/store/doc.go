@@ -97,6 +97,7 @@
 //	which responses wait for a sync                 response_sync.go, response_unsynced.go
 //	which wait for a majority; its reports          response_held.go, settling*.go; shard/synclag*.go
 //	a change of wal.sync                            durability.go
+//	the majority sync: its stage; its changes       majority.go; upkeep/majority.go
 //	the store's own records                         kvnode/localspace
 //	which copies are deleted; how others are kept   internal/coverage; kept.go
 package store

@@ -52,6 +52,7 @@ func (w *worker) joinServices() {
 	w.upkeep = upkeep.NewRunner(upkeep.Config{
 		Replicas: eachReplica(w, func(h *replicaHandle) *upkeep.Replica { return h.upkeep }),
 		Workers:  s.config.Workers, Elapsed: s.config.Raft.Elapsed, TargetLevel: w.targetLevel,
+		WantsMajority:  func() bool { return s.Durability.wantsMajority() },
 		CountStepBytes: int64(s.config.CountStepBytes), Reclaimed: s.metrics.collections.reclaimed, Log: s.log,
 	})
 }

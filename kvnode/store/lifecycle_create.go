@@ -92,7 +92,9 @@ func emptyState(promised *metapb.Shard) fsm.State {
 	f := promised.GetFormation()
 	state := fsm.NewState(promised.Generation, level.Of(f.GetLevel()), f.GetAtMs())
 	state.Applied = firstBase(promised.Generation)
-	state.MajoritySync = command.MajoritySync(f.GetMajoritySync())
+	if f.GetMajoritySync() == metapb.MajoritySync_MAJORITY_SYNC_ON {
+		state.MajoritySync = command.MajorityOn
+	}
 	return state
 }
 

@@ -9,3 +9,9 @@ import "github.com/miruvor/miruvor/shard/command"
 func (h *replicaHandle) majoritySync() command.MajoritySync {
 	return command.MajoritySync(h.majority.Load())
 }
+
+func (rh *replicaHost) MajoritySync() command.MajoritySync { return rh.replica.majoritySync() }
+
+func (rh *replicaHost) Applied() uint64 { return rh.replica.appliedIndex.Load() }
+
+func (rh *replicaHost) Settled() uint64 { return rh.replica.raft.SyncLag().Synced() }

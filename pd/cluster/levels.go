@@ -154,9 +154,12 @@ func (v *View) routerProcesses(now time.Time) (all []Process) {
 }
 
 // startEmpty sets the feature level and start time of a generation that starts without data. The shard derives the
-// versions of its keys from that time.
+// versions of its keys from that time. If the cluster promises a majority's syncs, the shard does so from its first write (R96).
 func (v *View) startEmpty(f *metapb.Formation, now time.Time) {
 	f.Level, f.AtMs = uint32(v.Level()), uint64(now.UnixMilli())
+	if v.Level() >= level.MajoritySync && v.Durability().Plan().Certain.WantsMajority() {
+		f.MajoritySync = metapb.MajoritySync_MAJORITY_SYNC_ON
+	}
 }
 
 func (v *View) levelStatus(now time.Time) *pdpb.LevelStatus {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -169,5 +170,31 @@ func TestANewClusterStartsAtTheLevelOfItsOldestStore(t *testing.T) {
 	w.SetLevel(level.Newest)
 	if f := w.Formation(1, w.now); level.Of(f.Level) != level.Newest || f.AtMs != uint64(w.now.UnixMilli()) {
 		t.Errorf("formation at the newest level: %v", f)
+	}
+}
+
+func TestANewShardBeginsWithTheMajoritySyncIfThePlanAndTheLevelAllowIt(t *testing.T) {
+	const memory, disk = metapb.RaftLog_RAFT_LOG_MEMORY, metapb.RaftLog_RAFT_LOG_DISK
+	const always, interval = metapb.WalSync_WAL_SYNC_ALWAYS, metapb.WalSync_WAL_SYNC_INTERVAL
+	for _, c := range []struct {
+		level level.Level
+		log   metapb.RaftLog
+		sync  metapb.WalSync
+		want  bool
+	}{
+		{level.MajoritySync, memory, always, true},
+		{level.MajoritySync - 1, memory, always, false},
+		{level.MajoritySync, memory, interval, false},
+		{level.MajoritySync, disk, always, false},
+	} {
+		w := upgradedWorld(t)
+		for store := 1; store <= 3; store++ {
+			w.report(store, false, reserved(1, store))
+		}
+		w.SetLevel(c.level)
+		w.Durability().Apply(metapb.FirstPlan(&metapb.Durability{RaftLog: c.log, WalSync: c.sync}))
+		if f := w.Formation(1, w.now); f == nil || (f.MajoritySync == metapb.MajoritySync_MAJORITY_SYNC_ON) != c.want {
+			t.Errorf("%+v: the formation is %v", c, f)
+		}
 	}
 }

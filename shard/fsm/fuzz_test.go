@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -17,6 +18,7 @@ import (
 func FuzzRecords(f *testing.F) {
 	f.Add(keys.AppendRecord(nil, keys.Record{Version: 7, Expiry: 1 << 40, Value: []byte("v")}), []byte("k"))
 	f.Add(State{Generation: 2, Sequence: 9, Time: 5, LastLeader: LastLeader{Term: 3, Leader: 1}}.encode(), []byte("k"))
+	f.Add(State{Level: level.Newest, MajoritySync: command.MajorityEnding}.encode(), []byte("k"))
 	f.Add([]byte{1, 2, 3, 4, 5, 6, 7, 8}, keys.AppendExpiry(nil, 1<<40, []byte("key")))
 	f.Fuzz(func(t *testing.T, b, key []byte) {
 		if r, err := keys.ParseRecord(b); err == nil {

@@ -332,7 +332,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 			run.Verify = c.Value
 			continue
 		}
-		run.SetsGate = run.SetsGate || c.Kind == command.SetGate
+		run.SetsGate = run.SetsGate || c.Kind == command.SetGate || c.Kind == command.SetMajoritySync
 		m.outcomeUnused, m.lastCommand = len(proposals) == 0, n == h.Count-1
 		m.overlay.commit = uint32(n)
 		m.notePastExpiries(&c)

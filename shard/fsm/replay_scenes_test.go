@@ -37,6 +37,9 @@ func (r *recorder) playScenes() {
 		r.send(flush)
 		r.propose(command.Command{Kind: command.TxnFinish, Step: &command.Step{Attempt: flush.Step.Attempt, Hash: 2, Commit: true}})
 	}
+	if r.level >= level.MajoritySync {
+		r.playMajoritySync()
+	}
 	if r.level == past.WideTxns || r.level == past.WideParts {
 		r.playWideTransactions()
 	}
@@ -232,6 +235,14 @@ func (r *recorder) playUpkeep() {
 	if it.First() {
 		garbage, _ := keys.ParseTreeKey(bytes.Clone(it.Key()))
 		r.propose(fsm.Reclaim([]keys.TreeKey{garbage}))
+	}
+}
+
+// playMajoritySync leaves the rule on, so that the later scenes store their states with it.
+func (r *recorder) playMajoritySync() {
+	on, ending, off := command.MajorityOn, command.MajorityEnding, command.MajorityOff
+	for _, stage := range []command.MajoritySync{on, off, ending, on, ending, off, on} {
+		r.propose(stage.Command())
 	}
 }
 

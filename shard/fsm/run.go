@@ -40,7 +40,8 @@ type Run struct {
 	// Verify is set if Machine.Apply has applied a Verify command, which serves to compare the replicas' data. It
 	// holds the encoded range of keys that this replica must now hash. In that case, Entries has only one entry.
 	Verify []byte
-	// SetsGate is set if an entry holds a SetGate, whose answer may wait for this replica's next sync (G6).
+	// SetsGate is set if an entry holds a SetGate or a SetMajoritySync, whose leader may wait for this replica's next
+	// sync (G6, R96).
 	SetsGate bool
 }
 

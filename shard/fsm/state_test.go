@@ -27,6 +27,7 @@ func TestStatesRoundTrip(t *testing.T) {
 		}
 		if rapid.Bool().Draw(t, "raised") {
 			want.Level, want.VersionBase = level.Newest, number.Draw(t, "version base")
+			want.MajoritySync = command.MajoritySync(rapid.IntRange(0, int(command.MajorityEnding)).Draw(t, "majority sync"))
 		}
 		got, err := parseState(want.encode())
 		if err != nil || got != want {

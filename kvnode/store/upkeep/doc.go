@@ -1,6 +1,6 @@
 // Package upkeep decides when a shard's leader proposes commands for background work. The commands remove expired
-// keys, free the space of deleted collections, trim the history of changes, count old keys, and raise the feature
-// level. Package shard/fsm applies them.
+// keys, free the space of deleted collections, trim the history of changes, count old keys, raise the feature
+// level, and set the majority sync. Package shard/fsm applies them.
 //
 // Each kind of work is a Task. A Task knows only whether it is due, and which command to propose. The Runner decides
 // which replicas may work, how often, and how much at once. All progress is replicated, so the next leader needs none
@@ -17,6 +17,7 @@
 //	when the nodes of deleted collections go     reclaim.go
 //	counting the keys of older shards            count.go
 //	rising to the floor and the cluster's level  raise.go
+//	when a shard's majority sync changes         majority.go
 //	setting a shard's time and its TTLs back     time_reset.go
 //	when the history of changes is trimmed       see package kvnode/store/feed
 package upkeep

@@ -6,7 +6,7 @@ const (
 	// sweepTicks is how often all replicas, including quiesced ones, are checked for background work: once a second.
 	sweepTicks = 20
 	// maxRaises limits how many shards per second a store raises to a higher feature level. Each raise wakes an idle
-	// Raft group, and the groups should not all wake at once (L9).
+	// Raft group, and the groups should not all wake at once (L9). As many may begin a change of their majority sync (R96).
 	maxRaises = 64
 	// A store reports a problem if the nodes of a deleted collection, or an expired key, have waited this long.
 	garbageStuckAfter, expiryBehindAfter = 10 * time.Minute, 5 * time.Minute

@@ -63,6 +63,14 @@ type Shard interface {
 	PendingReset() fsm.TimeReset
 	// LacksEarlyExpiry reports whether the next entry would record an [fsm.EarlyExpiry].
 	LacksEarlyExpiry() bool
+	// MajoritySync is the stage that the shard has applied.
+	MajoritySync() command.MajoritySync
+	// Term is the replica's Raft term.
+	Term() uint64
+	// Applied is the index of the last applied entry.
+	Applied() uint64
+	// Settled is the index up to which the leader and a majority of the voters have applied and synced the log.
+	Settled() uint64
 }
 
 type kind int
@@ -74,6 +82,7 @@ const (
 	counting
 	rising
 	raising
+	settingMajority
 	resetting
 	redating
 	kinds
@@ -100,6 +109,8 @@ var rules = [kinds]struct {
 	rising:     {readsNoData: true},
 	raising:    {readsNoData: true},
 	redating:   {doing: "read the index of expiries"},
+
+	settingMajority: {readsNoData: true},
 }
 
 // Replica holds the background tasks of one replica.
@@ -114,6 +125,7 @@ type Replica struct {
 	backlogs [kinds]backlog
 	reclaim  reclaim
 	count    count
+	majority majority
 }
 
 // NewReplica creates the background tasks of a replica that begins to run. The caller supplies one of them: the task
@@ -121,22 +133,31 @@ type Replica struct {
 func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task) *Replica {
 	r := &Replica{runner: u, id: id, host: host, shard: shard, count: count{stepBytes: u.config.CountStepBytes}}
 	r.reclaim = reclaim{config: &u.config, shard: shard, backlog: &r.backlogs[reclaiming]}
+	r.majority = majority{config: &u.config, shard: shard}
 	r.tasks = [kinds]Task{
 		expiring: &expiry{config: &u.config, shard: shard, backlog: &r.backlogs[expiring]}, reclaiming: &r.reclaim, trimming: trim,
 		counting: &r.count, rising: rise{u, id}, raising: raise{u, shard}, resetting: reset{shard}, redating: &redate{shard: shard},
+		settingMajority: &r.majority,
 	}
 	return r
 }
 
 // Tick starts the removal of expired records and of the leftover data of deleted collections. Doing this periodically
 // lets one command clean up after many writes. The worker does not call Tick while the replica is quiesced.
+//
+// Tick also takes a shard from Ending to Off. That needs no limit, because the sweep that began the Ending had one.
 func (r *Replica) Tick() {
 	r.start(expiring)
 	r.start(reclaiming)
+	if r.majority.isEnding() {
+		r.start(settingMajority)
+	}
 }
 
 // NeedsTicks reports whether Tick has work, in which case the replica must not quiesce.
-func (r *Replica) NeedsTicks() bool { return r.pending(expiring) || r.pending(reclaiming) }
+func (r *Replica) NeedsTicks() bool {
+	return r.pending(expiring) || r.pending(reclaiming) || (r.isResponsible() && (r.busy[settingMajority] || r.majority.isEnding()))
+}
 
 // pending reports whether the background task k is running or has work to do. It ignores whether the replica is
 // healthy enough to do that work now.

@@ -21,6 +21,8 @@ type Config struct {
 	Elapsed func() uint64
 	// TargetLevel returns the feature level to which shards should be raised. Below the floor, none is raised.
 	TargetLevel func() level.Level
+	// WantsMajority reports whether the store's plan wants its shards at command.MajorityOn.
+	WantsMajority func() bool
 	// CountStepBytes bounds the data that one Count command reads. These commands count the keys that were written
 	// before a shard kept key counters.
 	CountStepBytes int64
@@ -47,13 +49,14 @@ type Runner struct {
 // NewRunner returns a Runner, which schedules the background tasks of one worker's replicas.
 func NewRunner(c Config) *Runner { return &Runner{config: c} }
 
-// Tick starts the background tasks that even idle replicas need: raising the feature level, counting keys, resetting
-// the time, and trimming the history of changes. The argument is the worker's tick count.
+// Tick starts the background tasks that even idle replicas need: raising the feature level, setting the majority sync,
+// counting keys, resetting the time, and trimming the history of changes. The argument is the worker's tick count.
 func (u *Runner) Tick(ticks uint64) {
 	if ticks%sweepTicks == 0 {
 		u.targetLevel = u.config.TargetLevel()
 		u.sweep(rising, math.MaxInt) // maxRaises would prolong the outage, because these shards serve nothing.
 		u.sweep(raising, max(1, maxRaises/u.config.Workers))
+		u.sweep(settingMajority, max(1, maxRaises/u.config.Workers))
 		u.sweep(trimming, math.MaxInt)
 		u.sweep(resetting, math.MaxInt)
 		u.sweep(redating, math.MaxInt)

@@ -20,6 +20,8 @@ type fakeReplica struct {
 	conditions                fitness.Conditions
 	searches                  []func()
 	proposals                 []*fsm.Proposal
+	stage                     command.MajoritySync
+	term, applied, settled    uint64
 }
 
 func (f *fakeReplica) Leads() bool                     { return !f.follows }
@@ -33,6 +35,11 @@ func (f *fakeReplica) PendingReset() fsm.TimeReset     { return fsm.TimeReset{} 
 func (f *fakeReplica) LacksEarlyExpiry() bool          { return false }
 func (f *fakeReplica) Level() level.Level              { return f.level }
 func (f *fakeReplica) MembersSupport(level.Level) bool { return !f.oldMember }
+
+func (f *fakeReplica) MajoritySync() command.MajoritySync { return f.stage }
+func (f *fakeReplica) Term() uint64                       { return f.term }
+func (f *fakeReplica) Applied() uint64                    { return f.applied }
+func (f *fakeReplica) Settled() uint64                    { return f.settled }
 
 func (f *fakeReplica) Search(_ string, _ Search, done func()) { f.searches = append(f.searches, done) }
 
@@ -59,6 +66,7 @@ func newRunner(replicas int, target level.Level) (*Runner, []*fakeReplica) {
 	u := NewRunner(Config{
 		Replicas: slices.Values(all), Workers: maxRaises / 2,
 		Elapsed: func() uint64 { return 1 }, TargetLevel: func() level.Level { return target },
+		WantsMajority: func() bool { return false },
 	})
 	for i := range all {
 		f := &fakeReplica{level: level.Oldest}
@@ -85,12 +93,12 @@ func TestAllKindsOfWorkHaveTheSameGuards(t *testing.T) {
 		conditions     fitness.Conditions
 		want           []kind
 	}{
-		"leader":   {want: []kind{expiring, reclaiming, trimming, counting, raising, resetting, redating}},
+		"leader":   {want: []kind{expiring, reclaiming, trimming, counting, raising, settingMajority, resetting, redating}},
 		"follower": {follows: true},
 		"split":    {ended: true},
 		"stopping": {conditions: fitness.Stopping},
-		"damaged":  {conditions: fitness.Suspended, want: []kind{raising}},
-		"stalled":  {conditions: fitness.WritesStalled, want: []kind{raising}},
+		"damaged":  {conditions: fitness.Suspended, want: []kind{raising, settingMajority}},
+		"stalled":  {conditions: fitness.WritesStalled, want: []kind{raising, settingMajority}},
 
 		"below the floor":              {belowFloor: true, want: []kind{rising}},
 		"below the floor, and damaged": {belowFloor: true, conditions: fitness.Suspended, want: []kind{rising}},
