@@ -45,3 +45,16 @@ func TestNoNumberOfEditsMakesARefusedPolicyAcceptable(t *testing.T) {
 		}
 	}
 }
+
+func TestARouterKeepsThePromiseOfAMajorityWhileANewDriverDoesNotKnow(t *testing.T) {
+	var f accessFence
+	for i, c := range []struct {
+		sent *bool
+		want bool
+	}{{nil, false}, {new(true), true}, {nil, true}, {new(false), false}, {nil, false}} {
+		update := &pdpb.RouteUpdate{Cluster: 1, Access: &pdpb.AccessPolicy{MajoritySync: c.sent}}
+		if err := f.advance(update); err != nil || update.Access.GetMajoritySync() != c.want {
+			t.Errorf("update %d: got %v and %v, want %v", i, update.Access.GetMajoritySync(), err, c.want)
+		}
+	}
+}

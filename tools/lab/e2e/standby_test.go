@@ -128,6 +128,7 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	tenant.write(first, "in the base")
 	first.protect(second)
 	second.checkStandby(first)
+	second.use().expect("cluster durability fast --yes", 3, "a standby cannot have the fast mode")
 	tenant.expectStandby(second)
 	tenant.undoMistake(first)
 

@@ -28,7 +28,7 @@ lists and counts, updates that three clients watch, and those updates while old
 revisions are removed. Fails if a list lacks a key, or a watch misses an event.`,
 		Flags: func(f *runner.Flags) {
 			f.StringVar(&s.Etcd, "etcd", "etcd", "`program` of etcd; empty leaves it out")
-			f.BoolVar(&s.LogOnDisk, "log-on-disk", false, "use raft.log=disk, which is as durable as etcd")
+			f.BoolVar(&s.LogOnDisk, "log-on-disk", false, "use raft.log=disk, which keeps the log on disk as etcd does")
 			runner.Numbers(f, &s.Writers, "writers", []int{1, 8, 64}, "concurrent clients that update")
 			runner.Number(f, &s.Keys, "keys", 10_000, "keys in a list")
 			runner.Number(f, &s.ValueBytes, "value-size", 2048, "`bytes` of a value").AtMost(1 << 20)
