@@ -44,6 +44,8 @@ type Options struct {
 	Etcd      EtcdOptions
 	// Combined runs the router in the store's process on all machines.
 	Combined bool
+	// From, if set, supplies all that the other fields leave out, and the machines if none are given.
+	From *Former
 }
 
 // Result describes the bundles that a command wrote.
@@ -69,7 +71,11 @@ type Written struct {
 // Init plans a new cluster, and writes a bundle for each machine. Each machine is given as HOST or HOST=ZONE. Init
 // reuses the CA and the secrets in d, and creates any that are missing.
 func (d Dir) Init(machines []string, o Options) (Result, error) {
-	plan, err := newPlan(machines, o)
+	makePlan := newPlan
+	if o.From != nil {
+		makePlan = o.From.plan
+	}
+	plan, err := makePlan(machines, o)
 	if err != nil {
 		return Result{}, err
 	}
@@ -93,7 +99,7 @@ func (d Dir) Init(machines []string, o Options) (Result, error) {
 	}
 	defer held.Close()
 
-	s, err := d.loadOrCreate(plan)
+	s, err := d.loadOrCreate(plan, o)
 	if err != nil {
 		return Result{}, err
 	}
@@ -187,20 +193,18 @@ func (d Dir) updateWith(certs issuer, change func(*State) error) (Result, error)
 
 // loadOrCreate reads cluster.json. If the file is missing, it returns a new State for the given plan. It fails if the
 // file has a different plan, because the bundles for that plan may already be installed.
-func (d Dir) loadOrCreate(plan Plan) (State, error) {
+func (d Dir) loadOrCreate(plan Plan, o Options) (State, error) {
 	s, err := d.load()
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := d.checkNoBundles(); err != nil {
-			return s, err
-		}
-		plan.ID = randomName()
-		return State{Plan: plan}, d.createSecrets()
+		return d.create(plan, o)
 	}
 	given, current := plan.arguments(plan.Machines), s.Plan.arguments(s.Plan.Machines)
 	const remedy = "For a new cluster, choose another --dir, or remove this one if none of its bundles is installed"
 	switch {
 	case err != nil:
 		return s, err
+	case o.From != nil && s.Plan.ID == o.From.state.Plan.ID:
+		return s, badInput("%s has the plan of the former cluster: rename that directory and give its new name to --from, or choose another --dir", d)
 	case given != current && given != s.Plan.arguments(s.Plan.initialMachines()):
 		return s, fmt.Errorf("%s belongs to the cluster of %s, "+
 			"which miructl cluster add-machine, move-machine, replace-machine and retire-machine change. %s", d, current, remedy)
@@ -210,6 +214,21 @@ func (d Dir) loadOrCreate(plan Plan) (State, error) {
 		return s, fmt.Errorf("%s belongs to a cluster with separate routers: leave out --combined, and switch machines with miructl cluster combine", d)
 	}
 	return s, nil
+}
+
+func (d Dir) create(plan Plan, o Options) (State, error) {
+	if err := d.checkNoBundles(); err != nil {
+		return State{}, err
+	}
+	plan.ID = randomName()
+	s := State{Plan: plan}
+	if o.From != nil {
+		if err := o.From.passOn(d); err != nil {
+			return State{}, err
+		}
+		o.From.completeState(&s, d, o.Backup)
+	}
+	return s, d.createSecrets()
 }
 
 // checkNoBundles is called before a missing cluster.json is created. It fails if d still has bundles, because those may

@@ -22,6 +22,7 @@
 //	combining and separating router and store       mode.go, mode_config.go
 //	the continuous backup; its keys                 backup.go; backup_key.go
 //	init, add-machine, renew; what they write       dir.go; dir_write.go, issuer.go
+//	what init takes from a former cluster           former.go
 //	cluster.json and its revisions                  state.go
 //	the stages of a rotation of the CA              rotation.go, handshake.go
 //	adoption: the plan; what a machine tells        adopt.go; describe.go
