@@ -27,6 +27,7 @@
 //	start and stop; the timeout of a stop          node.go; config.go
 //	an unusable directory; its files afterwards    replace.go; replace_aside.go, replace_summary.go
 //	calls for kept copies; unreadable log files    kept.go; kept_logs.go
+//	reading a stopped store; its log tails         stopped.go; stopped_tails.go
 //	which refusals stop a store; what it witnesses oldcopy_refusals.go; oldcopy_witness.go
 //	the place of the Raft log, and its move        logplace.go
 //	the settings; leader transfers at a stop       durability.go

@@ -33,10 +33,7 @@ func (d dataDir) logSuffix() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var place dirPlace
-	if text, err := os.ReadFile(d.path(placeName)); err == nil {
-		_ = json.Unmarshal(text, &place) // Ignore a parse error. A corrupt file is replaced below.
-	}
+	place := d.place()
 	if place.Path == path {
 		return place.LogSuffix, nil
 	}
@@ -49,6 +46,14 @@ func (d dataDir) logSuffix() (string, error) {
 		err = durable.WriteFile(d.path(placeName), text, 0o600)
 	}
 	return place.LogSuffix, err
+}
+
+// place returns zero if the file is missing or corrupt.
+func (d dataDir) place() (place dirPlace) {
+	if text, err := os.ReadFile(d.path(placeName)); err == nil {
+		_ = json.Unmarshal(text, &place)
+	}
+	return place
 }
 
 func (d dataDir) isCopyOf(other dataDir) bool {

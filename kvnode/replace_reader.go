@@ -41,27 +41,35 @@ func (r *asideReader) open(dir dataDir) (err error) {
 	if err != nil {
 		return err
 	}
-	// A key is read from the first copy that has it, so the newest comes first. Replicas overlap only around a split,
-	// where the later generation has the newer data. Kept replicas were replaced by those, and come last.
+	if r.views, err = viewsOf(r.engine, copies); err != nil {
+		return err
+	}
+	r.dir = dir
+	return nil
+}
+
+// viewsOf opens the copies in the order in which their values count. The caller releases the views, also after an error.
+//
+// A key is read from the first copy that has it, so the newest comes first. Replicas overlap only around a split,
+// where the later generation has the newer data. Kept replicas were replaced by those, and come last.
+func viewsOf(e engine.Engine, copies []localspace.Copy) (views []engine.View, _ error) {
 	rank := func(c localspace.Copy) uint32 {
 		if c.Kept {
 			return 0
 		}
 		return c.State.GetGeneration()
 	}
-	slices.SortStableFunc(copies, func(a, b localspace.Copy) int { return cmp.Compare(rank(b), rank(a)) })
-	for _, c := range copies {
-		view, err := r.engine.View(c.Space)
+	for _, c := range slices.SortedStableFunc(slices.Values(copies), func(a, b localspace.Copy) int { return cmp.Compare(rank(b), rank(a)) }) {
+		view, err := e.View(c.Space)
 		if err != nil {
-			return err
+			return views, err
 		}
 		if c.Kept {
-			view = kept.Nested{View: view, Name: localspace.KeptName(c.State.GetShard(), c.Space)}
+			view = kept.Nested{View: view, Name: c.Name()}
 		}
-		r.views = append(r.views, view)
+		views = append(views, view)
 	}
-	r.dir = dir
-	return nil
+	return views, nil
 }
 
 func (r *asideReader) close() {

@@ -29,6 +29,11 @@ const MaxAncestors = 256
 const Remedy = "start the store on its current data directory; on this copy it is replaced once its shards are safe without it, " +
 	"or rejoins with --copied-raft-log=discard (docs/operations/disasters.md)"
 
+// KeepDirectory ends each message about a data directory on which no store can run. Such a message must never advise
+// to empty the directory, because nothing proves that the cluster has its writes.
+const KeepDirectory = "keep this data directory, which may hold the only copy of acknowledged writes: stop the store's service, " +
+	"and save them with `miructl kept backup --data-dir DIR LOCATION`; a new store needs another directory (docs/operations/kept-copies.md)"
+
 // Claim is what a running store reports about its current boot and the earlier boots of its data directory.
 type Claim struct {
 	Boot, Nonce uint64

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"iter"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -33,6 +34,19 @@ type pageBuilder struct {
 	spaces []space
 	page   *pdpb.ReadKeptCopyResponse
 	bytes  int
+}
+
+// Pages reads all keys of the views, one page at a time. It ends after an error.
+func Pages(views []engine.View) iter.Seq2[*pdpb.ReadKeptCopyResponse, error] {
+	return func(yield func(*pdpb.ReadKeptCopyResponse, error) bool) {
+		for from := new(pdpb.KeptCursor); from != nil; {
+			page, err := readPage(views, from)
+			if !yield(page, err) {
+				return
+			}
+			from = page.GetNext()
+		}
+	}
 }
 
 // readPage reads one page of a kept copy. It starts at the cursor, and merges the keys of all views in ascending order.

@@ -27,6 +27,9 @@ type Copy struct {
 	Ended bool
 }
 
+// Name is the name by which an administrator selects the copy.
+func (c Copy) Name() string { return KeptName(c.State.GetShard(), c.Space) }
+
 // Inventory lists all shard data in a database, without writing anything. The replicas' data comes first. It is
 // followed by the kept copies. The database must not be in use by a running store.
 func Inventory(e engine.Engine) ([]Copy, error) {

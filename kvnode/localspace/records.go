@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -46,6 +47,25 @@ func Open(e engine.Engine, start Start) (*Records, error) {
 	}
 	l := &Records{engine: e, view: view, Identity: &localpb.Identity{}}
 	if err := l.begin(start); err != nil {
+		view.Release()
+		return nil, err
+	}
+	return l, nil
+}
+
+// Inspect reads the records of a stopped store. Unlike Open it records no boot, and fills only Identity and Former.
+func Inspect(e engine.Engine) (*Records, error) {
+	view, err := e.View(engine.Local)
+	if err != nil {
+		return nil, fmt.Errorf("open the local space: %w", err)
+	}
+	l := &Records{engine: e, view: view, Identity: &localpb.Identity{}, Former: &localpb.Boot{}}
+	_, identityErr := l.read(identityKey, l.Identity)
+	known, err := l.read(formerKey, l.Former)
+	if err == nil && !known {
+		_, err = l.read(bootKey, l.Former)
+	}
+	if err := cmp.Or(identityErr, err); err != nil {
 		view.Release()
 		return nil, err
 	}
@@ -93,7 +113,7 @@ func (l *Records) SetReads(r *metapb.Reads) error {
 		l.Identity.Reads = r
 	case r.GetLease() != l.Leases():
 		return fmt.Errorf("the placement driver says that the cluster was created with reads.lease %v, and this store was admitted with %v: "+
-			"the placement driver's data was replaced; restore it, or start the store on an empty directory", r.GetLease(), l.Leases())
+			"the placement driver's data was replaced; restore it, or else %s", r.GetLease(), l.Leases(), lineage.KeepDirectory)
 	}
 	return nil
 }

@@ -3,9 +3,13 @@ package localspace
 import (
 	"fmt"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/raftlog"
+	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // Replicas reads the catalogue, sorted by shard ID.
@@ -84,6 +88,16 @@ func PutTail(b engine.Batch, shard ident.ShardID, t *localpb.Tail) {
 // Tails reads the unapplied Raft log entries that each replica saved at a clean stop.
 func (l *Records) Tails() (map[ident.ShardID]*localpb.Tail, error) {
 	return byShard[localpb.Tail](l, tailPrefix)
+}
+
+// LogOf returns the entries of a saved tail, and the position that they follow. A nil tail has none.
+func LogOf(t *localpb.Tail) raftlog.Persisted {
+	log := raftlog.Persisted{Base: raftlog.Position{Index: t.GetAppliedIndex(), Term: t.GetAppliedTerm()}}
+	for i, e := range t.GetEntries() {
+		entry := raftmsg.Entry{Index: log.Base.Index + 1 + uint64(i), Term: e.Term, Type: raftpb.EntryType(e.Type), Data: e.Data}
+		log.Entries = append(log.Entries, entry.Raft())
+	}
+	return log
 }
 
 // DropTails deletes the unapplied Raft log entries that the replicas saved at a clean stop. The entries are valid

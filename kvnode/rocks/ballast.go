@@ -26,7 +26,9 @@ type ballast struct {
 	overQuota bool
 }
 
-func (b *ballast) path() string { return filepath.Join(b.config.Dir, "BALLAST") }
+const ballastName = "BALLAST"
+
+func (b *ballast) path() string { return filepath.Join(b.config.Dir, ballastName) }
 
 // adjust resizes the ballast file in proportion to the table files. If the disk is nearly full for several calls in a
 // row, adjust frees the file's space. It does not do so at once, because a program that is still filling the disk would

@@ -48,5 +48,6 @@
 //	reading the journal; how long it is kept     journal.go; journal_archive.go
 //	how a full disk gets space back              reclaim.go, ballast.go
 //	the free space needed to open; open errors   room.go, quota.go; errors.go
+//	reading a stopped store's database           shadow.go
 //	a metric                                     collector.go
 package rocks

@@ -17,7 +17,12 @@ import (
 // DefaultPath returns the directory of an in-memory Raft log if --raft-log-dir is not set. The directory is in
 // /dev/shm, so the log survives a restart of the process.
 func DefaultPath(cluster ident.ClusterID, store ident.StoreID) string {
-	return filepath.Join("/dev/shm", fmt.Sprintf("miruvor-%d", os.Getuid()), cluster.String(), store.String())
+	return DefaultPathOf(os.Getuid(), cluster, store)
+}
+
+// DefaultPathOf is [DefaultPath] for a store that runs as the given user.
+func DefaultPathOf(uid int, cluster ident.ClusterID, store ident.StoreID) string {
+	return filepath.Join("/dev/shm", fmt.Sprintf("miruvor-%d", uid), cluster.String(), store.String())
 }
 
 // OSBoot returns the boot ID of the operating system. If it has changed, the logs in memory were lost.

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
@@ -34,6 +36,18 @@ type Recovery struct {
 //
 // After an error, the store must not start until an administrator has acted.
 func (d *Dir) Recover(v Manifest) (*Recovery, error) { return d.former().recoverLogs(v) }
+
+// Inspect reads the Raft logs of a stopped store, and changes no file. It also accepts copies of a log on disk, because
+// its caller never acts on a log. Of the result, only Persisted and the causes in Lost and Void are meaningful.
+func Inspect(path string, owner Owner, disk bool, v Manifest) (*Recovery, error) {
+	d := &Dir{options: Options{Path: path, Owner: owner, Boot: v.Boot + 1, Disk: disk}}
+	r, err := d.recoverLogs(v)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(r.Persisted, r.Copied)
+	return r, nil
+}
 
 func (d *Dir) recoverLogs(v Manifest) (*Recovery, error) {
 	r := &Recovery{
@@ -66,11 +80,23 @@ func (d *Dir) recoverLogs(v Manifest) (*Recovery, error) {
 			r.Void[i] = err
 			r.lose(replay, err)
 		default:
-			return nil, fmt.Errorf("recover sequence %d of the raft log: %w; %s, or remove %s: its replicas then rejoin with new IDs",
+			return nil, fmt.Errorf("recover sequence %d of the raft log: %w; %s, or rename %s, "+
+				"which may hold the only copy of acknowledged writes: its replicas then rejoin with new IDs",
 				i, err, remedy(err), d.options.Path)
 		}
 	}
 	return r, nil
+}
+
+// WhyLost returns why r lacks a replica's log.
+func (r *Recovery) WhyLost(peer ident.PeerID) error {
+	if err := r.Lost[peer]; err != nil {
+		return err
+	}
+	for _, sequence := range slices.Sorted(maps.Keys(r.Void)) {
+		return r.Void[sequence]
+	}
+	return errors.New("no file holds it")
 }
 
 // remedy tells the administrator what to do about an error in reading the Raft log files.

@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -208,7 +207,7 @@ func (s *Store) restoreLog(peer ident.PeerID, recovery *segment.Recovery, state 
 	}
 	kept, ok := recovery.Persisted[peer]
 	if !ok {
-		return nil, fmt.Errorf("its log in %s is gone: %w", s.config.LogDir, whyLost(recovery, peer))
+		return nil, fmt.Errorf("its log in %s is gone: %w", s.config.LogDir, recovery.WhyLost(peer))
 	}
 	if kept.Generation != state.Generation {
 		return nil, fmt.Errorf("its log is of generation %d, its state of generation %d", kept.Generation, state.Generation)
@@ -218,16 +217,6 @@ func (s *Store) restoreLog(peer ident.PeerID, recovery *segment.Recovery, state 
 		return nil, fmt.Errorf("its log does not fit its state: %w", err)
 	}
 	return log, nil
-}
-
-func whyLost(r *segment.Recovery, peer ident.PeerID) error {
-	if err := r.Lost[peer]; err != nil {
-		return err
-	}
-	for _, sequence := range slices.Sorted(maps.Keys(r.Void)) {
-		return r.Void[sequence]
-	}
-	return errors.New("no file holds it")
 }
 
 // newReplicaID returns an ID that was never used (R2).

@@ -6,13 +6,13 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
-	"github.com/miruvor/miruvor/shard/raftmsg"
 )
 
 // logTail is the part of a sealed replica's log that follows its applied state. Followers learn of commits late (R42),
@@ -31,11 +31,8 @@ type logTail struct {
 }
 
 func decodeTail(record *localpb.Tail) logTail {
-	t := logTail{after: raftlog.Position{Index: record.AppliedIndex, Term: record.AppliedTerm}}
-	for i, e := range record.Entries {
-		t.entries = append(t.entries, raftmsg.Entry{Index: t.after.Index + 1 + uint64(i), Term: e.Term, Type: raftpb.EntryType(e.Type), Data: e.Data}.Raft())
-	}
-	return t
+	log := localspace.LogOf(record)
+	return logTail{after: log.Base, entries: log.Entries}
 }
 
 func (t logTail) encode() *localpb.Tail {

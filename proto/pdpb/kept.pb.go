@@ -668,11 +668,92 @@ func (*AnswerKeptCallResponse) Descriptor() ([]byte, []int) {
 	return file_pdpb_kept_proto_rawDescGZIP(), []int{9}
 }
 
+// StoppedStore describes the data directory of a store that does not run. miruvor-kvnode writes it to
+// miructl, followed by the pages of the copies if they were asked for.
+type StoppedStore struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Cluster uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Store   uint64                 `protobuf:"varint,2,opt,name=store,proto3" json:"store,omitempty"`
+	// Its replicas, its kept replicas, and the directories of the stores that it has replaced.
+	Copies []*KeptCopy `protobuf:"bytes,3,rep,name=copies,proto3" json:"copies,omitempty"`
+	// The namespaces that the store last knew, without users or roles.
+	Namespaces *AccessPolicy `protobuf:"bytes,4,opt,name=namespaces,proto3" json:"namespaces,omitempty"`
+	// Sentences about the writes that cannot be read.
+	Lacks         []string `protobuf:"bytes,5,rep,name=lacks,proto3" json:"lacks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoppedStore) Reset() {
+	*x = StoppedStore{}
+	mi := &file_pdpb_kept_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoppedStore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoppedStore) ProtoMessage() {}
+
+func (x *StoppedStore) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_kept_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoppedStore.ProtoReflect.Descriptor instead.
+func (*StoppedStore) Descriptor() ([]byte, []int) {
+	return file_pdpb_kept_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *StoppedStore) GetCluster() uint64 {
+	if x != nil {
+		return x.Cluster
+	}
+	return 0
+}
+
+func (x *StoppedStore) GetStore() uint64 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
+func (x *StoppedStore) GetCopies() []*KeptCopy {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+func (x *StoppedStore) GetNamespaces() *AccessPolicy {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+func (x *StoppedStore) GetLacks() []string {
+	if x != nil {
+		return x.Lacks
+	}
+	return nil
+}
+
 var File_pdpb_kept_proto protoreflect.FileDescriptor
 
 const file_pdpb_kept_proto_rawDesc = "" +
 	"\n" +
-	"\x0fpdpb/kept.proto\x12\rmiruvor.pd.v1\"\xc4\x01\n" +
+	"\x0fpdpb/kept.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/access.proto\"\xc4\x01\n" +
 	"\bKeptCopy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12\x16\n" +
@@ -719,7 +800,15 @@ const file_pdpb_kept_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
 	"\afailure\x18\x02 \x01(\tR\afailure\x127\n" +
 	"\x04page\x18\x03 \x01(\v2#.miruvor.pd.v1.ReadKeptCopyResponseR\x04page\"\x18\n" +
-	"\x16AnswerKeptCallResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
+	"\x16AnswerKeptCallResponse\"\xc2\x01\n" +
+	"\fStoppedStore\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x14\n" +
+	"\x05store\x18\x02 \x01(\x04R\x05store\x12/\n" +
+	"\x06copies\x18\x03 \x03(\v2\x17.miruvor.pd.v1.KeptCopyR\x06copies\x12;\n" +
+	"\n" +
+	"namespaces\x18\x04 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\n" +
+	"namespaces\x12\x14\n" +
+	"\x05lacks\x18\x05 \x03(\tR\x05lacksB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
 
 var (
 	file_pdpb_kept_proto_rawDescOnce sync.Once
@@ -733,7 +822,7 @@ func file_pdpb_kept_proto_rawDescGZIP() []byte {
 	return file_pdpb_kept_proto_rawDescData
 }
 
-var file_pdpb_kept_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_pdpb_kept_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_pdpb_kept_proto_goTypes = []any{
 	(*KeptCopy)(nil),                // 0: miruvor.pd.v1.KeptCopy
 	(*ReadKeptCopyRequest)(nil),     // 1: miruvor.pd.v1.ReadKeptCopyRequest
@@ -745,21 +834,25 @@ var file_pdpb_kept_proto_goTypes = []any{
 	(*KeptCall)(nil),                // 7: miruvor.pd.v1.KeptCall
 	(*AnswerKeptCallRequest)(nil),   // 8: miruvor.pd.v1.AnswerKeptCallRequest
 	(*AnswerKeptCallResponse)(nil),  // 9: miruvor.pd.v1.AnswerKeptCallResponse
-	nil,                             // 10: miruvor.pd.v1.ReadKeptCopyResponse.HiddenEntry
+	(*StoppedStore)(nil),            // 10: miruvor.pd.v1.StoppedStore
+	nil,                             // 11: miruvor.pd.v1.ReadKeptCopyResponse.HiddenEntry
+	(*AccessPolicy)(nil),            // 12: miruvor.pd.v1.AccessPolicy
 }
 var file_pdpb_kept_proto_depIdxs = []int32{
 	2,  // 0: miruvor.pd.v1.ReadKeptCopyRequest.from:type_name -> miruvor.pd.v1.KeptCursor
 	4,  // 1: miruvor.pd.v1.ReadKeptCopyResponse.records:type_name -> miruvor.pd.v1.KeptRecord
 	2,  // 2: miruvor.pd.v1.ReadKeptCopyResponse.next:type_name -> miruvor.pd.v1.KeptCursor
-	10, // 3: miruvor.pd.v1.ReadKeptCopyResponse.hidden:type_name -> miruvor.pd.v1.ReadKeptCopyResponse.HiddenEntry
+	11, // 3: miruvor.pd.v1.ReadKeptCopyResponse.hidden:type_name -> miruvor.pd.v1.ReadKeptCopyResponse.HiddenEntry
 	1,  // 4: miruvor.pd.v1.KeptCall.read:type_name -> miruvor.pd.v1.ReadKeptCopyRequest
 	5,  // 5: miruvor.pd.v1.KeptCall.discard:type_name -> miruvor.pd.v1.DiscardKeptCopyRequest
 	3,  // 6: miruvor.pd.v1.AnswerKeptCallRequest.page:type_name -> miruvor.pd.v1.ReadKeptCopyResponse
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	0,  // 7: miruvor.pd.v1.StoppedStore.copies:type_name -> miruvor.pd.v1.KeptCopy
+	12, // 8: miruvor.pd.v1.StoppedStore.namespaces:type_name -> miruvor.pd.v1.AccessPolicy
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_kept_proto_init() }
@@ -767,6 +860,7 @@ func file_pdpb_kept_proto_init() {
 	if File_pdpb_kept_proto != nil {
 		return
 	}
+	file_pdpb_access_proto_init()
 	file_pdpb_kept_proto_msgTypes[7].OneofWrappers = []any{
 		(*KeptCall_Read)(nil),
 		(*KeptCall_Discard)(nil),
@@ -777,7 +871,7 @@ func file_pdpb_kept_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_kept_proto_rawDesc), len(file_pdpb_kept_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3,6 +3,8 @@
 package main
 
 import (
+	"os"
+
 	"github.com/miruvor/miruvor/internal/net/address"
 	"github.com/miruvor/miruvor/internal/process/daemon"
 	"github.com/miruvor/miruvor/internal/process/memory"
@@ -12,6 +14,9 @@ import (
 )
 
 func main() {
+	if len(os.Args) > 1 && os.Args[1] == readStoppedVerb {
+		os.Exit(readStopped(os.Args[2:]))
+	}
 	var o options
 	o.config.OpenEngine = o.openEngine
 	daemon.Main(daemon.Daemon{

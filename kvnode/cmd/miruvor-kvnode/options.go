@@ -56,16 +56,20 @@ func (o *options) openKeptEngine(dir string) (engine.Engine, error) {
 	if files, _ := os.ReadDir(dir); len(files) == 0 {
 		return nil, fmt.Errorf("%s is missing or empty", dir)
 	}
-	c := o.rocks
+	c := forOneScan(o.rocks)
 	c.Dir, c.Quarantine = dir, quarantine.In(filepath.Dir(dir), o.config.Log)
-	c.BlockCacheBytes, c.HotBytes = 8<<20, 32<<20
-	c.DBWriteBufferBytes, c.FamilyWriteBufferBytes = 16<<20, 4<<20
-	c.NoCompactions, c.SpareFamilies, c.MaxOpenFiles = true, 1, 64
 	e, err := rocks.Open(c)
 	if err != nil {
 		return nil, err
 	}
 	return e, nil
+}
+
+func forOneScan(c rocks.Config) rocks.Config {
+	c.BlockCacheBytes, c.HotBytes = 8<<20, 32<<20
+	c.DBWriteBufferBytes, c.FamilyWriteBufferBytes = 16<<20, 4<<20
+	c.NoCompactions, c.SpareFamilies, c.MaxOpenFiles = true, 1, 64
+	return c
 }
 
 func (o *options) check(daemon.Common) error {

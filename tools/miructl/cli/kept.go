@@ -23,23 +23,31 @@ func newKept(e *env) *cobra.Command {
 }
 
 func newKeptLs(e *env) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "ls",
 		Short: "List the kept copies",
 		Long: `List the former replicas and data directories that stores keep, because no proof
 exists that the cluster has all their writes. Such a copy never serves, and stays
-until it is discarded. Unreadable files of a former Raft log are listed too.`,
+until it is discarded. Unreadable files of a former Raft log are listed too.
+
+With --data-dir, list what the directory of a stopped store on this machine holds,
+such as one that was declared dead. That needs no cluster, and changes nothing.`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
-				view, err := listKept(ctx, e, pd)
-				if err != nil {
-					return err
-				}
-				return e.show(cmd, view, view.show)
-			})
-		},
 	}
+	stopped := addStoppedStoreFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if stopped.given() {
+			return stopped.list(e)
+		}
+		return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			view, err := listKept(ctx, e, pd)
+			if err != nil {
+				return err
+			}
+			return e.show(cmd, view, view.show)
+		})
+	}
+	return cmd
 }
 
 func newKeptDiscard(e *env) *cobra.Command {
@@ -132,10 +140,7 @@ func listKept(ctx context.Context, e *env, pd *pdclient.Client) (keptView, error
 			view.Unreported = append(view.Unreported, s.Store.Id)
 		}
 		for _, c := range s.Stats.GetKept() {
-			view.Copies = append(view.Copies, keptCopyView{
-				Store: s.Store.Id, Name: c.Name, Shards: append([]uint64{}, c.Shards...), Bytes: c.Bytes,
-				Since: time.UnixMilli(c.SinceMs).UTC(), Reason: c.Reason, Directory: c.Directory,
-			})
+			view.Copies = append(view.Copies, newKeptCopyView(s.Store.Id, c))
 		}
 	}
 	return view, nil
@@ -153,9 +158,17 @@ type keptCopyView struct {
 	Name      string    `json:"name"`
 	Shards    []uint64  `json:"shards"`
 	Bytes     uint64    `json:"bytes"`
-	Since     time.Time `json:"since"`
+	Since     time.Time `json:"since,omitzero"`
 	Reason    string    `json:"reason"`
 	Directory string    `json:"directory,omitempty"`
+}
+
+func newKeptCopyView(store uint64, c *pdpb.KeptCopy) keptCopyView {
+	view := keptCopyView{Store: store, Name: c.Name, Shards: append([]uint64{}, c.Shards...), Bytes: c.Bytes, Reason: c.Reason, Directory: c.Directory}
+	if c.SinceMs != 0 {
+		view.Since = time.UnixMilli(c.SinceMs).UTC()
+	}
+	return view
 }
 
 func (v keptView) index(store uint64, name string) int {
@@ -181,5 +194,9 @@ func (c keptCopyView) row() table.Row {
 	if c.Directory != "" {
 		c.Reason += "; its files are in " + c.Directory
 	}
-	return table.Row{c.Store, c.Name, shards, bytesText(c.Bytes), c.Since.Format(time.RFC3339), c.Reason}
+	since := "-"
+	if !c.Since.IsZero() {
+		since = c.Since.Format(time.RFC3339)
+	}
+	return table.Row{c.Store, c.Name, shards, bytesText(c.Bytes), since, c.Reason}
 }

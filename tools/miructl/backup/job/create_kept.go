@@ -2,12 +2,16 @@ package job
 
 import (
 	"context"
+	"iter"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/accessfile"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -17,34 +21,89 @@ import (
 // placement driver. keptPageTimeout is how long one page is retried, which is enough for a failover of the driver.
 const keptPageTimeout = time.Minute
 
+// KeptPages are the pages of a kept copy, in their order. They end after an error.
+type KeptPages = iter.Seq2[*pdpb.ReadKeptCopyResponse, error]
+
 // SaveKept is one run of `miructl kept backup`. It turns a kept copy into a backup.
 type SaveKept struct {
-	Cluster  *admin.Cluster
 	Terminal admin.Terminal
-
-	// Store and Name identify the kept copy to back up.
-	Store uint64
-	Name  string
-	To    backup.Location
-	// Options has the user's choices and the number of shards. Run adds the cluster's ID and its namespaces.
+	To       backup.Location
+	// Options has the user's choices and the number of shards. The run adds the cluster's ID and its namespaces.
 	Options backup.Options
 
-	pd         *pdclient.Client
 	incomplete bool
 	hidden     map[string]uint64
 }
 
-// Run writes the backup.
-func (b *SaveKept) Run(ctx context.Context) (_ Created, err error) {
-	if err := b.describeOrigin(ctx); err != nil {
+// FromCluster writes the backup of a copy that a running store keeps.
+func (b *SaveKept) FromCluster(ctx context.Context, c *admin.Cluster, store uint64, name string) (Created, error) {
+	if err := b.describeOrigin(ctx, c); err != nil {
 		return Created{}, err
 	}
-	if b.pd, err = b.Cluster.FindPD(ctx); err != nil {
+	pd, err := c.FindPD(ctx)
+	if err != nil {
 		return Created{}, err
 	}
-	defer b.pd.Close()
+	defer pd.Close()
+	return b.write(ctx, nil, func(yield func(*pdpb.ReadKeptCopyResponse, error) bool) {
+		for from := new(pdpb.KeptCursor); from != nil; {
+			ctx, cancel := context.WithTimeout(ctx, max(keptPageTimeout, c.Timeout))
+			page, err := pd.Placement().ReadKeptCopy(ctx, &pdpb.ReadKeptCopyRequest{Store: store, Name: name, From: from})
+			cancel()
+			if err != nil {
+				yield(nil, c.Explain(err))
+				return
+			}
+			if !yield(page, nil) {
+				return
+			}
+			from = page.Next
+		}
+	})
+}
+
+// FromStopped writes the backup of a stopped store. It needs no cluster.
+func (b *SaveKept) FromStopped(ctx context.Context, store *pdpb.StoppedStore, pages KeptPages) (Created, error) {
+	b.Options.Cluster = ident.ClusterID(store.Cluster).String()
+	if proto.Size(store.Namespaces) > 0 {
+		namespaces, err := accessfile.Encode(store.Namespaces)
+		if err != nil {
+			return Created{}, err
+		}
+		b.Options.Attachments = backup.Attachments{backup.NamespacesAttachment: namespaces}
+	}
+	return b.write(ctx, store.Lacks, pages)
+}
+
+// Incomplete reports whether only a part of the copy's pages could be read. The backup then lacks the rest.
+func (b *SaveKept) Incomplete() bool { return b.incomplete }
+
+// Hidden counts the values that were left out because their keys had another value too. The map's keys name the kept
+// replicas inside the directory that hold them.
+func (b *SaveKept) Hidden() map[string]uint64 { return b.hidden }
+
+// describeOrigin adds the cluster's ID and its namespaces to the backup's options.
+func (b *SaveKept) describeOrigin(ctx context.Context, c *admin.Cluster) error {
+	namespaces, err := saveNamespaces(ctx, c)
+	if err != nil {
+		return err
+	}
+	if namespaces != nil {
+		b.Options.Attachments = backup.Attachments{backup.NamespacesAttachment: namespaces}
+	}
+	return c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		status, err := pd.ClusterStatus(ctx)
+		if err != nil {
+			return c.Explain(err)
+		}
+		b.Options.Cluster = ident.ClusterID(status.Cluster).String()
+		return nil
+	})
+}
+
+func (b *SaveKept) write(ctx context.Context, knownLacks []string, pages KeptPages) (Created, error) {
 	b.Options.Lacks = func(context.Context) []backup.Lack {
-		if !b.incomplete {
+		if !b.incomplete && len(knownLacks) == 0 {
 			return nil
 		}
 		return []backup.Lack{{Keys: true, Text: "the backup lacks the unreadable parts of a kept copy"}}
@@ -52,7 +111,7 @@ func (b *SaveKept) Run(ctx context.Context) (_ Created, err error) {
 	var p bulk.Progress
 	begin := time.Now()
 	finish := b.Terminal.ShowKeys("", -1, p.Records.Load)
-	records := func(yield func(*kvpb.Record, error) bool) { b.records(ctx, yield) }
+	records := func(yield func(*kvpb.Record, error) bool) { b.records(pages, yield) }
 	m, err := backup.CreateFrom(ctx, records, b.To, b.Options, &p)
 	finish()
 	if err != nil {
@@ -61,41 +120,12 @@ func (b *SaveKept) Run(ctx context.Context) (_ Created, err error) {
 	return Created{Summary: summarize(b.To, m, b.Options.Attachments), Seconds: time.Since(begin).Seconds()}, nil
 }
 
-// Incomplete reports whether Run could read only a part of the kept copy. The backup then lacks the rest.
-func (b *SaveKept) Incomplete() bool { return b.incomplete }
-
-// Hidden counts the values that Run left out because their keys had another value too. The map's keys name the kept
-// replicas inside the directory that hold them.
-func (b *SaveKept) Hidden() map[string]uint64 { return b.hidden }
-
-// describeOrigin adds the cluster's ID and its namespaces to the backup's options.
-func (b *SaveKept) describeOrigin(ctx context.Context) error {
-	namespaces, err := saveNamespaces(ctx, b.Cluster)
-	if err != nil {
-		return err
-	}
-	if namespaces != nil {
-		b.Options.Attachments = backup.Attachments{backup.NamespacesAttachment: namespaces}
-	}
-	return b.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-		status, err := pd.ClusterStatus(ctx)
-		if err != nil {
-			return b.Cluster.Explain(err)
-		}
-		b.Options.Cluster = ident.ClusterID(status.Cluster).String()
-		return nil
-	})
-}
-
-// records yields each record of the kept copy. It fetches one page at a time.
-func (b *SaveKept) records(ctx context.Context, yield func(*kvpb.Record, error) bool) {
+// records yields each record of the pages, and notes what they leave out.
+func (b *SaveKept) records(pages KeptPages, yield func(*kvpb.Record, error) bool) {
 	b.hidden = map[string]uint64{}
-	for from := new(pdpb.KeptCursor); from != nil; {
-		ctx, cancel := context.WithTimeout(ctx, max(keptPageTimeout, b.Cluster.Timeout))
-		page, err := b.pd.Placement().ReadKeptCopy(ctx, &pdpb.ReadKeptCopyRequest{Store: b.Store, Name: b.Name, From: from})
-		cancel()
+	for page, err := range pages {
 		if err != nil {
-			yield(nil, b.Cluster.Explain(err))
+			yield(nil, err)
 			return
 		}
 		for _, key := range page.Incomplete {
@@ -110,6 +140,5 @@ func (b *SaveKept) records(ctx context.Context, yield func(*kvpb.Record, error) 
 				return
 			}
 		}
-		from = page.Next
 	}
 }
