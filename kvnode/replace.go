@@ -48,8 +48,8 @@ func isUnusable(err error) bool {
 // error with which the process exits.
 func (n *Node) requestReplacement(ctx context.Context, cause error) error {
 	if err := n.dir.checkMovable(); err != nil {
-		return fmt.Errorf("%w; the store was not replaced: %w; if its shards work without it, start it on an empty data directory "+
-			"(docs/operations/disasters.md)", cause, err)
+		return fmt.Errorf("%w; the store was not replaced: %w; keep its files, which may hold the only copy of acknowledged writes; "+
+			"if its shards work without it, start it on another data directory (docs/operations/disasters.md)", cause, err)
 	}
 	n.setPhase("asking the placement driver to replace this store: " + cause.Error())
 	n.config.Log.Error("the data directory is unusable; asking the placement driver to replace this store", "cause", cause)

@@ -122,7 +122,7 @@ eventually() {
 # commands_under HEADING: prints the first block of commands under a heading of the manual.
 commands_under() {
 	awk -v heading="^##+ $1" '/^##/ { under = $0 ~ heading } block && /^```/ { exit } block; under && /^```sh/ { block = 1 }' \
-		docs/operations/{deploy,machines,upgrade,disasters}.md
+		docs/operations/{deploy,machines,upgrade,lost-cluster}.md
 }
 
 # follow HEADING: runs these commands where their first line says.

@@ -150,7 +150,7 @@ func (l *Records) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot,
 		next.Suspect = refusal.Error()
 	}
 	if next.Boot > ident.MaxBoot {
-		return nil, fmt.Errorf("this directory was started %d times; its replica IDs are exhausted: start the store on an empty directory", ident.MaxBoot)
+		return nil, fmt.Errorf("this directory was started %d times, so its replica IDs are exhausted; %s", ident.MaxBoot, lineage.KeepDirectory)
 	}
 	return next, nil
 }

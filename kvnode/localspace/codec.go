@@ -51,7 +51,7 @@ type formatted interface {
 }
 
 // ErrNewerFormat says that a later version of Miruvor wrote a record.
-var ErrNewerFormat = errors.New("written by a later version; start that version on this directory, or an empty directory here")
+var ErrNewerFormat = errors.New("written by a later version; keep this directory, and start that version on it")
 
 func (l *Records) save(key []byte, m proto.Message, sync bool) error {
 	b := l.engine.NewBatch()

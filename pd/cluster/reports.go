@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -33,7 +34,7 @@ func (v *View) Connect(identity *pdpb.RegisterRequest) (Session, error) {
 	case s == nil:
 		return Session{}, fmt.Errorf("store %d is not registered: register first", identity.Store)
 	case s.record.State == metapb.StoreState_STORE_STATE_REMOVED:
-		return Session{}, fmt.Errorf("store %d was removed from the cluster; give an empty data directory to join as a new store", identity.Store)
+		return Session{}, fmt.Errorf("store %d was removed from the cluster, and cannot rejoin; %s", identity.Store, lineage.KeepDirectory)
 	case s.record.DirectoryId != identity.DirectoryId:
 		return Session{}, fmt.Errorf("store %d is registered with data directory %s, not %s",
 			identity.Store, s.record.DirectoryId, identity.DirectoryId)

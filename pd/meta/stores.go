@@ -54,7 +54,7 @@ func checkRequest(cluster ident.ClusterID, req *pdpb.RegisterRequest) error {
 		return refuse("boot %d is beyond the greatest possible one, %d", req.Boot, uint64(ident.MaxBoot))
 	case req.Cluster != 0 && req.Cluster != uint64(cluster):
 		return refuse("wrong cluster: this data directory belongs to cluster %v, this placement driver to cluster %v; "+
-			"correct the address of the placement driver (--pd), or give an empty data directory (--data-dir)", ident.ClusterID(req.Cluster), cluster)
+			"correct the address of the placement driver (--pd), or else %s", ident.ClusterID(req.Cluster), cluster, lineage.KeepDirectory)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (k known) check(req *pdpb.RegisterRequest) error {
 	if req.Store != 0 {
 		switch {
 		case k.claimed == nil:
-			return refuse("store %d is not registered in this cluster; give an empty data directory to join as a new store", req.Store)
+			return refuse("store %d is not registered in this cluster; %s", req.Store, lineage.KeepDirectory)
 		case k.claimed.DirectoryId != req.DirectoryId:
 			return refuse("store %d is registered with data directory %s, not %s: two directories claim one store; "+
 				"stop the wrong one", req.Store, k.claimed.DirectoryId, req.DirectoryId)
@@ -128,7 +128,7 @@ func (k known) check(req *pdpb.RegisterRequest) error {
 	}
 	s := k.byDirectory
 	if s.State == metapb.StoreState_STORE_STATE_REMOVED {
-		return refuse("store %d was removed from the cluster; give an empty data directory to join as a new store", s.Id)
+		return refuse("store %d was removed from the cluster, and cannot rejoin; %s", s.Id, lineage.KeepDirectory)
 	}
 	seen := &metapb.BootMark{Boot: s.Boot, Nonce: s.Nonce}
 	if err := lineage.Check(seen, lineage.Claim{Boot: req.Boot, Nonce: req.Nonce, Ancestors: req.Ancestors}); err != nil {

@@ -146,7 +146,7 @@ func (c Config) checkAllNew(self *membership.Member, former []*membership.Member
 // so that the member starts empty and joins again.
 func (c Config) moveOne(ctx context.Context, self *membership.Member) error {
 	mark := filepath.Join(c.Dir, copyName)
-	isCopy := fmt.Errorf("%w: %s is a copy of the placement driver that was running at %s: to replace that one, stop it and empty this directory; "+
+	isCopy := fmt.Errorf("%w: %s is a copy of the placement driver that was running at %s: to replace that one, stop it and move this directory away; "+
 		"for a copy of the whole cluster, list only new addresses in --initial-cluster "+
 		"(docs/operations/volume-snapshots.md)", ErrTaken, c.Dir, firstAddr(self.PeerURLs))
 	if _, err := os.Stat(mark); err == nil {

@@ -106,7 +106,8 @@ func (in *installation) checkData() error {
 		case err != nil:
 			return err
 		case used && owner.Retired:
-			return fmt.Errorf("%s holds the data of a retired machine, which its cluster no longer accepts: empty %s", dir, dataDir)
+			return fmt.Errorf("%s holds the data of a retired machine, which its cluster no longer accepts: move the content of %s away, "+
+				"and delete it only if you miss no writes (docs/operations/kept-copies.md)", dir, dataDir)
 		case used && owner.Cluster == in.bundle.Plan.ID:
 			return fmt.Errorf("%s holds the data of %s, and the bundle is for %s: install the bundle of %[2]s. "+
 				"If its address has changed, run miructl cluster move-machine", dir, owner.Host, in.bundle.Host)

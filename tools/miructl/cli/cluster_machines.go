@@ -55,6 +55,10 @@ to other machines, and remove the store for good.`,
 	})
 }
 
+// keepStoreAdvice applies to a retired machine too, which may have been down, and was then never drained.
+const keepStoreAdvice = "Before you erase its /var/lib/miruvor, run miructl kept ls --data-dir /var/lib/miruvor/kvnode there.\n" +
+	"What that lists may be the only copy of acknowledged writes (docs/operations/kept-copies.md)."
+
 func departureCommand(e *env, kind bundle.DepartureKind, cmd *cobra.Command) *cobra.Command {
 	c := newPlanChange(e, cmd)
 	cmd.Long += planChangeHelp
@@ -72,8 +76,8 @@ func departureCommand(e *env, kind bundle.DepartureKind, cmd *cobra.Command) *co
 		}
 		done := map[bundle.DepartureKind]string{
 			bundle.Move:    " has moved to " + d.To + ".",
-			bundle.Replace: " is replaced. If the lost machine turns up, erase it before it starts.",
-			bundle.Retire:  " is retired. Erase /etc/miruvor and /var/lib/miruvor there, which still hold secrets.",
+			bundle.Replace: " is replaced. If the lost machine turns up, disable its services before you connect it to the network.\n" + keepStoreAdvice,
+			bundle.Retire:  " is retired. Erase /etc/miruvor there, which still holds secrets, as does /var/lib/miruvor.\n" + keepStoreAdvice,
 		}[kind]
 		if d.To != d.Host {
 			done += "\nUpdate the addresses in your clients, load balancer and monitoring."
