@@ -64,6 +64,7 @@ func (r *Replica) Transfer(to ident.PeerID, confIndex uint64) error {
 	case r.fitness.of(to).Blocks(fitness.LeadUrgently):
 		return fmt.Errorf("store %v %v", to.Store(), r.fitness.of(to).Obstacle(fitness.LeadUrgently))
 	case !r.caughtUp(to):
+		r.Wake() // An idle leader would quiesce again before a heartbeat has shown that the target responds.
 		return fmt.Errorf("replica %v is unresponsive or lags too far behind", to)
 	}
 	r.departure.target, r.departure.ticks = to, r.changeHoldTicks

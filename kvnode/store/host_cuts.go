@@ -35,9 +35,11 @@ func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
 	var replica *cuts.Replica
 	if h != nil {
 		replica = h.cuts
-		if h.raft.Leads() {
-			r.pinning = h
-		}
+	}
+	switch r.Call.GetCutStep().GetStep() {
+	case kvpb.CutStep_CUT_STEP_PIN, kvpb.CutStep_CUT_STEP_SNAPSHOT_PIN, kvpb.CutStep_CUT_STEP_SNAPSHOT_TAKE:
+		r.pinning = h
+	default:
 	}
 	w.cuts.Step(r.shard(), replica, cutStep{requestHost{r}, w, h, now}, r.Call.GetCutStep())
 }

@@ -168,6 +168,7 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 	if !h.permitted && !w.checkPermit(h) {
 		return true
 	}
+	w.settler.tick(h)
 	if !w.logs.stuck {
 		if !h.touched && !h.suspended() && h.raft.IdleTicks() >= w.store.config.QuiesceAfter && w.quiesceLeader(h) {
 			return false
@@ -175,7 +176,6 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		w.eligibility.tickReplica(h)
 		w.repairs.tick(h)
 		h.raft.Tick()
-		w.settler.tick(h)
 		w.requestJoin(h)
 		h.upkeep.Tick()
 		w.pacer.tick(h)

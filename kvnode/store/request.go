@@ -50,7 +50,7 @@ type Request struct {
 	account *workAccount
 	// pin is set if the request reads a cut or a snapshot. It is the snapshot to read instead of the shard's current data.
 	pin *cuts.Pin
-	// pinning is the leader that a step of a cut has reached. Such a request has no "replica".
+	// pinning is the replica that a step of a cut pins. Such a request has no "replica".
 	pinning *replicaHandle
 	// reserved is set if the request was admitted despite a full queue, and so counts against maxReservedBytes.
 	reserved bool

@@ -24,18 +24,20 @@ type heldResponse struct {
 }
 
 // shownReplicas visits the replicas whose state a response must not show before it is settled, if they have that rule.
-// A stale read promises nothing of the kind, and the response that handed out a pin has waited for the pin's reads.
+// A stale read promises nothing of the kind, and the response that handed out a pin has waited for the pin's reads. A Wait
+// has no replica, because its response is only a hint to read again. Unconfirmed reads do wait: watches of an etcd deliver them.
 func (r *Request) shownReplicas(visit func(*replicaHandle)) {
 	switch {
 	case r.pinning != nil:
 		visit(r.pinning)
+	case r.proposal == nil && request.Stale(r.Call) != nil:
 	case r.merged != nil:
 		for i := range r.merged.shards {
-			if p := &r.merged.shards[i]; p.term != 0 && p.replica != nil {
+			if p := &r.merged.shards[i]; p.included {
 				visit(p.replica)
 			}
 		}
-	case r.replica != nil && r.pin == nil && (r.proposal != nil || request.Stale(r.Call) == nil):
+	case r.replica != nil && r.pin == nil:
 		visit(r.replica)
 	}
 }

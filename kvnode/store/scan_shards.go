@@ -34,6 +34,8 @@ type pageShard struct {
 	version    uint64
 	generation uint32
 	needsRound bool
+	// included says that the page shows the shard. Unlike "view", it outlasts the reading.
+	included bool
 	worker     *worker // worker is the shard's worker. The field never changes, so all workers may read it.
 
 	// replica and locks are nil if the page reads a pin.
@@ -145,6 +147,7 @@ func (ws *workerScans) admitShards(r *Request) {
 			at := h.time.Load()
 			one.retainView(ask, h.withFreezes(at, at))
 			ws.worker.refreshFollowers(h, ask.Stale)
+		case ws.worker.settler.isStuck(h): // It would hold up the other shards.
 		case h.raft.Leads() && ask.GetUnconfirmed() && h.locks.Loaded(): // X23
 			one.retainView(ask, h.readTime(readTime{}).of(r.Call))
 		case h.raft.Leads():
@@ -209,7 +212,7 @@ func (p *pageShard) retainView(ask *kvpb.ScanPageRequest, at readTime) {
 	}
 	h.served.reads.Add(1)
 	h.view.Retain()
-	p.view = h.view
+	p.view, p.included = h.view, true
 }
 
 func (p *pageShard) isLocked(ask *kvpb.ScanPageRequest) bool {
@@ -226,6 +229,11 @@ func (r *Request) workerDone() {
 
 // leaveOut excludes the shard from the scan page, and releases the reference to the shard's data.
 func (p *pageShard) leaveOut() {
+	p.included = false
+	p.releaseView()
+}
+
+func (p *pageShard) releaseView() {
 	if p.view != nil {
 		p.view.Release()
 		p.view = nil
@@ -234,6 +242,6 @@ func (p *pageShard) leaveOut() {
 
 func (m *mergedPage) releaseViews() {
 	for i := range m.shards {
-		m.shards[i].leaveOut()
+		m.shards[i].releaseView()
 	}
 }

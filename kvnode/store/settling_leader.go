@@ -61,9 +61,14 @@ func (ws *workerSettler) tick(h *replicaHandle) {
 		ws.responses[i].abandon(kvpb.Reason_REASON_DEADLINE)
 	}
 	ws.responses = spare.Reset(ws.responses)
-	if lag := h.raft.SyncLag(); lag.Required() && h.settling.ageMs(0, ws.store.config.Raft.Elapsed()) > maxUnhastenedMs {
-		lag.Await(h.raft.Applicable())
+	if ws.isStuck(h) {
+		h.raft.SyncLag().Await(h.raft.Applicable())
 	}
+}
+
+// isStuck reports whether responses must wait for an entry that even the periodic syncs should have settled by now.
+func (ws *workerSettler) isStuck(h *replicaHandle) bool {
+	return ws.store.awaitsMajority(h) && h.settling.ageMs(0, ws.store.config.Raft.Elapsed()) > maxUnhastenedMs
 }
 
 // boundsLag reports whether the leader waits for its followers' syncs, or at least limits their lag.

@@ -135,6 +135,11 @@ func TestNothingShowsAWriteUntilAFollowerHasSyncedIt(t *testing.T) {
 		if settled, stale := c.call(leader, 1, getCall("old")), c.call(leader, 1, staleGetCall("new")); !settled.GetGet().GetFound() || !stale.GetGet().GetFound() {
 			c.t.Errorf("a settled key reads as %v, and a stale read gives %v", settled, stale)
 		}
+		merged := countersCall(gatedPrefix)
+		merged.GetCounters().Others = &kvpb.Targets{}
+		if got := c.call(leader, 1, merged); len(got.GetCounters().GetLeftOut()) != 1 {
+			c.t.Errorf("a read of many shards does not leave this one out: %v", got)
+		}
 		disks[leader%3+1].resume()
 		for name, response := range held {
 			if got := <-response; got.GetError() != nil {
@@ -167,4 +172,24 @@ func TestAnUnsettledWriteEndsAsUnknownAndAReadOfItIsRefused(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOnlyTheStepOfACutThatPinsWaitsForUnsettledWrites(t *testing.T) {
+	withHangingFollowers(t, func(c *cluster, leader ident.StoreID, disks *[4]hangingSyncs) {
+		step := func(s kvpb.CutStep) chan *kvpb.Response {
+			return c.begin(leader, &kvpb.Request{Call: &kvpb.Request_CutStep{CutStep: &kvpb.CutStepRequest{Cut: 1, Step: s}}})
+		}
+		c.begin(leader, putCall("new", "v"))
+		if got := <-step(kvpb.CutStep_CUT_STEP_DRAIN); got.GetError() != nil {
+			c.t.Fatalf("the drain got %v", got)
+		}
+		pinned := step(kvpb.CutStep_CUT_STEP_PIN)
+		if len(pinned) > 0 {
+			c.t.Fatalf("the pin got %v", <-pinned)
+		}
+		disks[leader%3+1].resume()
+		if got := <-pinned; got.GetError() != nil {
+			c.t.Errorf("the pin got %v", got)
+		}
+	})
 }
