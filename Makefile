@@ -391,7 +391,7 @@ two-releases: build ## Upgrade clusters of the commit BEFORE (the last release) 
 	before=$$(scripts/build-commit $(BEFORE)) && MIRUVOR_BIN_BEFORE="$$before" MIRUVOR_BIN="$(CURDIR)/bin" \
 		$(GOTEST) -count=1 -v -parallel 4 -timeout 1h -run '$(UPGRADES)' ./tools/lab/e2e
 
-two-releases-short: UPGRADES = TwoReleases(InEveryOrder|UpToTheRaise)/r123p
+two-releases-short: UPGRADES = TwoReleases(InEveryOrder|UpToTheRaise|KeepThePromise)/r123p
 two-releases-short: ## The same in one order; skipped if the checkout lacks that commit.
 	@if git cat-file -e '$(BEFORE)^{commit}' 2>/dev/null; then \
 		$(MAKE) two-releases BEFORE=$(BEFORE) UPGRADES='$(UPGRADES)'; \
@@ -497,7 +497,7 @@ queues: build ## Run job queues under ROUNDS (30) faults of each group; each ele
 combined-faults: build ## Check the local reads of combined processes under ROUNDS (30) faults of each group; needs FUSE.
 split-faults: build ## Split shards beside ROUNDS (30) faults, and beside STORAGE_ROUNDS (20) power cuts; needs FUSE.
 link-faults: build ## Break links and hang processes ROUNDS (30) times; cluster health must name each fault.
-power-cuts: skewclock ## Cut the power of a real cluster STORAGE_ROUNDS (20) times under each setting, and during changes of them; needs FUSE.
+power-cuts: skewclock ## Cut the power of a real cluster STORAGE_ROUNDS (20) times in each mode, during changes of it, and with a lost disk or late store; needs FUSE.
 disk-faults: build ## Fill disks, remove logs and damage tables of a real cluster, STORAGE_ROUNDS (20) times; needs FUSE.
 $(SUITES): ROUNDS = 30
 backup-faults: ROUNDS = 20

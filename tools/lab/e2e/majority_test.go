@@ -167,8 +167,9 @@ func TestTwoReleasesKeepThePromiseOfAMajority(t *testing.T) {
 			t.Fatalf("the status promises a majority after the upgrade of %s, before the raise", p.spec.Name)
 		}
 	}
-	expectText(t, u.show("cluster", "status").out, "only leaders sync each write")
-	u.leadAllFrom(1)
+	expectText(t, u.show("cluster", "status").out, "only leaders sync")
+	u.ctl("halt")
+	u.placeLeaders(func(uint64, []uint64) uint64 { return 1 })
 	u.raiseFeatureLevel()
 	eventually(t, time.Minute, "the status to promise a majority", func() error { return lacksText(fmt.Sprint(u.promisesMajority()), "true") })
 	expectText(t, u.show("cluster", "status").out, "a majority syncs each write")

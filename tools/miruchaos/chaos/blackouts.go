@@ -102,7 +102,7 @@ func (b blackouts) runRounds(ctx context.Context, rounds int) (failures error) {
 		if err != nil {
 			return errors.Join(failures, err)
 		}
-		failures = errors.Join(failures, b.newWrongValues(name), in(name, b.checkNoSnapshot(ctx)))
+		failures = errors.Join(failures, b.newWrongValues(name), in(name, b.cluster.checkNoSnapshot(ctx)))
 	}
 	b.report.figure("keys written once beside the failures", len(b.cluster.writtenOnce))
 	return errors.Join(failures, b.step(ctx, "check the replicas", func(ctx context.Context) error {
@@ -207,8 +207,9 @@ func (b blackouts) awaitRecoveryBegun(ctx context.Context, before []*pdpb.Route)
 	})
 }
 
-func (b blackouts) checkNoSnapshot(ctx context.Context) error {
-	for _, p := range b.cluster.stores {
+// checkNoSnapshot fails if a store has sent a snapshot since its start.
+func (c *cluster) checkNoSnapshot(ctx context.Context) error {
+	for _, p := range c.stores {
 		page, err := scrape.Read(ctx, p.metricsAddr)
 		if err != nil {
 			return err

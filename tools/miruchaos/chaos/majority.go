@@ -39,15 +39,25 @@ func lostDisk(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return f.run(ctx, steps...)
 }
 
+// slightlyLate is well within the time for which a recovery waits for a missing store (R22).
+const slightlyLate = 2 * time.Second
+
 // lateStore cuts all power, and boots the next store in turn only when the others serve. It then has entries beyond the
 // bases of the recovered shards. They were never acknowledged, so it must not keep a copy for them (R64).
+//
+// Every second time the store is only slightly late. It then takes part in the recovery, and needs no snapshot.
 func lateStore(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	f := &partialReturn{cluster: c, absent: c.stores[c.lateStores%len(c.stores)]}
 	c.lateStores++
 	if err := f.cut(ctx, r); err != nil {
 		return f.said, err
 	}
-	f.said += "; booted " + f.absent.name + " late"
+	if c.lateStores%2 == 0 {
+		f.said += fmt.Sprintf("; booted %s %v late", f.absent.name, slightlyLate)
+		pauseFor(ctx, slightlyLate)
+		return f.run(ctx, f.startAbsent, f.awaitService, f.awaitHealth, f.checkNoSnapshot)
+	}
+	f.said += "; booted " + f.absent.name + " after the recovery"
 	return f.run(ctx, f.awaitService, f.startAbsent, f.awaitHealth)
 }
 
