@@ -18,6 +18,7 @@ import (
 //   - A request or a message arrives, except for those that only need [termChecks], and unconfirmed reads.
 //   - The replica leads, and has expired keys to remove.
 //   - The leader's store times out or restarts.
+//   - The replica leads, and so many stores time out that it has no majority.
 //   - A member's store was down when the group quiesced, and is now back.
 
 // quiescence records whether a replica is quiesced, and which events must wake it.
@@ -290,6 +291,7 @@ func (w *worker) checkLiveness() {
 		n.silent++
 		if n.silent == w.store.config.Raft.ElectionTicks {
 			w.wakeIf(func(s *quiescence) bool { return s.leader == n.store })
+			w.wakeLoneLeaders()
 		}
 	}
 	if w.ticks >= w.liveness.due {
@@ -304,6 +306,17 @@ func (w *worker) checkLiveness() {
 		w.sendHeartbeats()
 	}
 	w.eligibility.tick()
+}
+
+// wakeLoneLeaders wakes the leaders that no longer hear a majority. They need ticks to step down, and would be
+// reported as leaders until the next request.
+func (w *worker) wakeLoneLeaders() {
+	for _, h := range w.byShard {
+		if h.quiescence.quiesced && h.raft.Leads() && !w.hearsMajority(h) {
+			h.raft.Wake()
+			w.wake(h)
+		}
+	}
 }
 
 func (w *worker) publishPeerStores() {

@@ -68,6 +68,23 @@ func TestQuiescedGroupReplacesADeadLeader(t *testing.T) {
 	})
 }
 
+// No request arrives: the leader misses the heartbeats of its followers' stores.
+func TestAQuiescedLeaderStepsDownWhenItIsAlone(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.write(1)
+		c.eventually("all replicas quiesce", func() bool { return c.quiescedCount() == 3 })
+		leader := c.leaderOf(1)
+		c.stop(leader%3 + 1)
+		time.Sleep(10 * time.Second) // virtual time, in which nothing must happen
+		if c.leaderOf(1) != leader || c.quiescedCount() != 2 {
+			t.Fatal("the loss of one follower has disturbed the group")
+		}
+		c.stop((leader+1)%3 + 1)
+		c.eventually("the leader steps down", func() bool { return c.leaderOf(1) == 0 })
+	})
+}
+
 type resizedView struct {
 	engine.View
 	bytes uint64
