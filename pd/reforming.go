@@ -94,7 +94,7 @@ func (s *service) RecoverShard(ctx context.Context, req *pdpb.RecoverShardReques
 	})
 	// If this recovery was already accepted, the call is a retry after a lost response, so report success.
 	if resp.Committed {
-		resp.Obstacle = ""
+		resp.Obstacle, resp.ObstacleKind = "", 0
 		return resp, nil
 	}
 	if req.Commit && resp.Obstacle != "" && !t.informed.Load() {

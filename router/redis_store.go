@@ -120,7 +120,7 @@ func (s redisStore) Status() resp.Status {
 	st.RoutesAge = time.Since(table.Learned)
 	for _, route := range table.Routes() {
 		st.Shards++
-		if route.Leader != 0 {
+		if route.Leader != 0 && !route.Leaderless {
 			st.ShardsWithLeader++
 		}
 		if copies := len(route.Stores); st.Copies == 0 || copies < st.Copies {

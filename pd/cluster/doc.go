@@ -23,7 +23,7 @@
 //	when a store is disconnected or down; defaults  view.go; limits.go
 //	replacing lost replicas; a dead one's delay     pd/schedule/repair.go; pd/placement/rules.go
 //	when a store is slow or flapping                storehealth.go
-//	what a report changes; which leader is trusted  reports.go; leaderview.go
+//	what a report changes; which leader is trusted  reports.go; leaderview.go, leadership.go
 //	what routers are sent; lost routers             routes.go; routers.go
 //	the routers that get no routes or users         routers_refused.go; pd/routers_refused.go
 //	how often routes are sent at most               pd/limits.go

@@ -79,7 +79,7 @@ func (in Inspector) linksOf(r rosterEntry) (all []LinkFacts) {
 		if in.view.present(to, in.now) {
 			all = append(all, LinkFacts{
 				Link: Link{To: to.id()}, LinkFault: fault, Witnessed: to.witnessed(fault),
-				Relayed: l.Relayed, ToLeader: in.view.leaderships(to) > 0,
+				Relayed: l.Relayed, ToLeader: in.view.leaderships(to, in.now) > 0,
 			})
 		}
 	}

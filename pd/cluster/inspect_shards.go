@@ -27,6 +27,8 @@ type ShardFacts struct {
 	// SinceLed is the time since the last report from a leader of the shard. Before the first such report, the time
 	// counts from when this driver learned of the shard's current generation.
 	SinceLed time.Duration
+	// Followed is set if the shard serves, but its leader's store is cut off from the driver. Leader is zero then.
+	Followed bool
 	// Orphaned is true while the driver waits for a report from a leader of the shard. It is set when the store of
 	// the shard's leader disconnects, and after a recovery. A new leading driver starts with it set for all shards.
 	Orphaned bool
@@ -94,6 +96,7 @@ func (in Inspector) Shard(id ident.ShardID) ShardFacts {
 		SplitUnrecorded:    sh.endedUnrecorded(),
 	}
 	if !v.led(sh, now) {
+		f.Followed = v.followed(sh, now)
 		return f
 	}
 	f.Leader = sh.leaderView.leader.Store()

@@ -32,7 +32,7 @@ func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.St
 	if f != nil {
 		f.Loss = "an administrator forced the recovery although writes may be missing"
 		if len(missing) > 0 {
-			f.Loss += fmt.Sprintf(": what only %s had applied, unless a surviving log held it", phrase.Stores(missing))
+			f.Loss += fmt.Sprintf(": what only %s had applied, unless a surviving log held it", phrase.Stores(slices.Sorted(slices.Values(missing))))
 		}
 		f.Loss += halfTransactions
 	}
@@ -68,7 +68,10 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 	r := &pdpb.RecoverShardResponse{
 		Shard: uint64(id), Generation: sh.record.Generation, Attempt: sh.record.GetSeal().GetAttempt(),
 	}
-	r.Obstacle = v.recoveryObstacle(sh, dead, now)
+	r.ObstacleKind, r.Obstacle = v.passingObstacle(sh, dead, now)
+	if r.Obstacle == "" {
+		r.Obstacle = v.recoveryObstacle(sh, dead, now)
+	}
 	if r.Obstacle != "" {
 		return r
 	}
@@ -76,7 +79,7 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 		id, sh.record.Generation, phrase.Duration(now.Sub(sh.lastLed))))
 	var base *pdpb.ReplicaReport
 	var absent []ident.StoreID
-	for _, store := range v.neededStores(sh) {
+	for _, store := range slices.Sorted(slices.Values(v.neededStores(sh))) {
 		s := v.stores[store]
 		reported := s != nil && s.hasFullReport && v.connected(s, now)
 		if !reported || slices.Contains(dead, store) || s.replicas[id].GetEpoch().GetGeneration() == 0 {
@@ -85,6 +88,7 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 			continue
 		}
 		held := s.replicas[id]
+		r.Survivors = append(r.Survivors, uint64(store))
 		r.Statement = append(r.Statement, fmt.Sprintf("store %v: has applied up to %d in generation %d, and its log ends at %d",
 			store, held.Applied, held.Epoch.Generation, lastIndex(held)))
 		if base.GetApplied() == 0 || (held.Applied > 0 && base.GetEpoch().GetGeneration() < held.Epoch.Generation) ||
@@ -98,6 +102,7 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 	if base.GetApplied() > 0 {
 		r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with what is applied up to %d, and what follows that in the best of these logs",
 			sh.nextGeneration(), base.Applied))
+		v.describeMissing(sh, r, base.Epoch.Generation, absent)
 	} else if !v.describeRescue(sh, r, now) {
 		r.Obstacle = "no store that answers has any state of the shard"
 		return r
@@ -117,21 +122,65 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 	return r
 }
 
-// recoveryObstacle returns the reason why an administrator may not force a recovery of the shard now, or "".
+// describeMissing compares the survivors' logs with what the absent stores last reported as committed. That is a lower
+// bound of the loss, because reports are up to a second old, and a new driver has none.
+func (v *View) describeMissing(sh *shard, r *pdpb.RecoverShardResponse, generation uint32, absent []ident.StoreID) {
+	highest := func(stores []ident.StoreID, index func(*pdpb.ReplicaReport) uint64) (most uint64) {
+		for _, id := range stores {
+			if report := v.stores[id].reportOf(sh); report.GetEpoch().GetGeneration() == generation {
+				most = max(most, index(report))
+			}
+		}
+		return most
+	}
+	r.LastIndex = highest(storeIDs(r.Survivors), lastIndex)
+	if committed := highest(absent, (*pdpb.ReplicaReport).GetCommit); committed > r.LastIndex {
+		r.MissingEntries = committed - r.LastIndex
+		r.Statement = append(r.Statement, fmt.Sprintf("the shard had committed up to %d or more, which these logs do not reach", committed))
+	}
+}
+
+// passingObstacle says why the shard needs no forced recovery, or why that is not known yet. Otherwise the text is "".
+func (v *View) passingObstacle(sh *shard, dead []ident.StoreID, now time.Time) (pdpb.RecoveryObstacle, string) {
+	const needless, tooEarly = pdpb.RecoveryObstacle_RECOVERY_OBSTACLE_NEEDLESS, pdpb.RecoveryObstacle_RECOVERY_OBSTACLE_TOO_EARLY
+	switch {
+	case sh.record.Generation == 0 || sh.ahead(): // only an administrator can end these
+		return 0, ""
+	case sh.endProven():
+		return tooEarly, "it has just split"
+	case v.hasLeader(sh, now):
+		return needless, "it has a leader"
+	case now.Sub(sh.lastLed) < v.timing.Leaderless:
+		return tooEarly, "it had a leader a moment ago: wait"
+	case v.recoversByItself(sh, now):
+		return needless, "it is being recovered automatically, and needs no command"
+	}
+	for _, id := range dead {
+		if s := v.stores[id]; s != nil && !s.wasRemoved() && v.unheard(s, now) {
+			return tooEarly, fmt.Sprintf("store %v is declared dead, but may be running and not have reported yet: this placement driver has just taken over", id)
+		}
+	}
+	return 0, ""
+}
+
+// recoversByItself reports whether an automatic recovery of the shard waits for nothing but time.
+func (v *View) recoversByItself(sh *shard, now time.Time) bool {
+	if !sh.sealing() || sh.record.Seal.Recovery != nil {
+		return false
+	}
+	c := v.choose(sh, now)
+	return c.automatic || c.formation != nil
+}
+
+// recoveryObstacle returns the reason why an administrator may not force a recovery of a shard without a leader, or "".
 func (v *View) recoveryObstacle(sh *shard, dead []ident.StoreID, now time.Time) string {
 	switch {
 	case sh.record.Generation == 0:
 		return "it has never been formed"
 	case sh.ahead():
 		return "stores run a generation that etcd does not record: restore the placement driver's data first"
-	case sh.endProven():
-		return "it has just split"
-	case v.led(sh, now):
-		return "it has a leader"
-	case now.Sub(sh.lastLed) < v.timing.Leaderless:
-		return "it had a leader a moment ago: wait"
 	}
-	needed := v.neededStores(sh)
+	needed := slices.Sorted(slices.Values(v.neededStores(sh)))
 	responding := 0
 	for _, id := range needed {
 		if s := v.stores[id]; v.connected(s, now) && s.hasFullReport && !slices.Contains(dead, id) {
@@ -149,8 +198,6 @@ func (v *View) recoveryObstacle(sh *shard, dead []ident.StoreID, now time.Time) 
 			return fmt.Sprintf("store %v does not host it", id)
 		} else if v.connected(s, now) {
 			return fmt.Sprintf("store %v is declared dead, and it is connected", id)
-		} else if s != nil && v.unheard(s, now) {
-			return fmt.Sprintf("store %v is declared dead, but may be running and not have reported yet: this placement driver has just taken over", id)
 		}
 	}
 	if 2*responding <= len(needed) && len(silent) > 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -84,4 +85,25 @@ func TestAShardWithALeaderIsNotRecovered(t *testing.T) {
 	w.form()
 	w.wants(w.Recovery(1, nil, w.now).Obstacle, "it has a leader")
 	w.wants(w.Recovery(9, nil, w.now).Obstacle, "there is no shard 9")
+}
+
+func TestADryRunCountsTheCommittedEntriesThatTheSurvivorLacks(t *testing.T) {
+	w := formed(t)
+	leader, survivor := running(1, 1, 1, 1), running(1, 3, 0, 1)
+	leader.Commit, survivor.Applied, survivor.LastIndex = 50, 40, 43
+	w.report(1, false, leader)
+	w.report(3, false, survivor)
+	w.passWithLinks(10, reportedLinks{3: nil})
+	said := w.Recovery(1, []ident.StoreID{1, 2}, w.now)
+	w.wants(fmt.Sprint(said.Survivors, said.LastIndex, said.MissingEntries), "[3] 43 7")
+}
+
+func TestARecoveryThatOnlyWaitsForTimeIsNotForced(t *testing.T) {
+	base := told(2, 7, 5)
+	base.Sealed.MajoritySync = metapb.MajoritySync_MAJORITY_SYNC_ON
+	w := sealedWorld(t, base, told(3, 5, 5)) // store 1 led last
+	w.shards[1].lastLed = w.now.Add(-time.Minute)
+	w.shards[1].lastSeal = w.now
+	w.wants(w.choose(w.shards[1], w.now).formation == nil, true)
+	w.wants(w.Recovery(1, nil, w.now).ObstacleKind, pdpb.RecoveryObstacle_RECOVERY_OBSTACLE_NEEDLESS)
 }

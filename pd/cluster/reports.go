@@ -133,7 +133,7 @@ func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Tim
 // through all of the store's known replicas, because the latest report lists only those that have changed.
 func (v *View) noteLeaders(s *store, now time.Time) {
 	for id, r := range s.replicas {
-		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
+		if sh := v.shards[id]; sh != nil && sh.ledBy(r) && !v.alone(sh, s, now) {
 			sh.lastLed, sh.orphaned = now, false
 			sh.observeCatchUps(r, now)
 			v.noteLaggingVoters(r, now)
@@ -143,19 +143,6 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 			v.observeMajority(sh, r, now)
 		}
 	}
-}
-
-// ledBy reports whether r confirms the shard's known leader: r comes from that replica, which still leads in the same
-// term.
-func (sh *shard) ledBy(r *pdpb.ReplicaReport) bool {
-	return leads(r) && ident.PeerID(r.Peer) == sh.leaderView.leader &&
-		sh.leaderView.leaderTerm == leaderTerm{r.GetEpoch().GetGeneration(), r.Term}
-}
-
-// led reports whether a connected store has reported that it leads the shard.
-func (v *View) led(sh *shard, now time.Time) bool {
-	leader := v.stores[sh.leaderView.leader.Store()]
-	return v.connected(leader, now) && leader.replicas[sh.id()] != nil && sh.ledBy(leader.replicas[sh.id()])
 }
 
 // noteRebuild updates the time of the store's last progress in rebuilding a corrupt replica (R46). The start and the

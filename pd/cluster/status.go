@@ -48,7 +48,7 @@ func (v *View) Summary(now time.Time) *pdpb.ClusterStatusResponse {
 	}
 	ready := v.readinessAt(now)
 	for _, sh := range v.shards {
-		if v.led(sh, now) {
+		if v.hasLeader(sh, now) {
 			status.ShardsWithLeader++
 		}
 		if ready.fullyReplicated(sh, int(status.ReplicasWanted)) {
@@ -140,7 +140,7 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 			Store:           v.shown(s, now),
 			Stats:           s.stats,
 			Replicas:        s.replicaCount(),
-			Leaders:         v.leaderships(s),
+			Leaders:         v.leaderships(s, now),
 			LastReportMsAgo: uint64(v.silence(s, now).Milliseconds()),
 		}
 		if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
@@ -166,9 +166,9 @@ func (s *store) replicaCount() uint32 {
 	return uint32(len(s.hosts))
 }
 
-func (v *View) leaderships(s *store) (n uint32) {
+func (v *View) leaderships(s *store, now time.Time) (n uint32) {
 	for id, r := range s.replicas {
-		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
+		if sh := v.shards[id]; sh != nil && sh.ledBy(r) && v.hasLeader(sh, now) {
 			n++
 		}
 	}
@@ -181,7 +181,7 @@ func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardSt
 	var all []*pdpb.ShardStatus
 	reporting := v.reporting(ids)
 	for _, sh := range v.listed(ids) {
-		status := &pdpb.ShardStatus{Shard: sh.record, Route: sh.route, Split: v.SplitProgress(sh.id(), now)}
+		status := &pdpb.ShardStatus{Shard: sh.record, Route: v.shownRoute(sh, now), Split: v.SplitProgress(sh.id(), now)}
 		for _, s := range reporting[sh.id()] {
 			status.Replicas = append(status.Replicas, &pdpb.ReplicaStatus{
 				Store:     s.record.Id,
@@ -192,6 +192,21 @@ func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardSt
 		all = append(all, status)
 	}
 	return all
+}
+
+// shownRoute returns the shard's route for an administrator. A router's route keeps a lost leader as a hint, and this
+// one does not. While the leader's report is merely late, as after an election, the route is unchanged.
+func (v *View) shownRoute(sh *shard, now time.Time) *pdpb.Route {
+	leader := v.stores[ident.PeerID(sh.route.GetLeader()).Store()]
+	if leader == nil || v.hasLeader(sh, now) {
+		return sh.route
+	}
+	if !leader.wasRemoved() && v.silence(leader, now) <= v.timing.Disconnected && !v.alone(sh, leader, now) {
+		return sh.route
+	}
+	route := proto.CloneOf(sh.route)
+	route.Leader = 0
+	return route
 }
 
 // listed returns the shards with the given IDs, whether or not they serve. Without IDs it returns all serving shards.

@@ -66,7 +66,7 @@ func TestANewTermKnowsWhereAShardHasMoved(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		w.report(i, false)
 	}
-	w.wants(w.outage(1), "stores 4 and 5 disconnected; start stores 4 and 5 again")
+	w.wants(w.outage(1), "stores 4 and 5 disconnected; start stores 4 and 5 again; if that is impossible, see "+forcedRecoveryRunbook)
 }
 
 func TestATakeoverCompletesDespiteALostStore(t *testing.T) {

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +14,11 @@ import (
 	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+const (
+	forcedRecoveryRunbook = "docs/operations/disasters.md#force-the-recovery-of-a-shard"
+	forAllShards          = " (--all in place of the number covers all shards)"
 )
 
 // findLeaderless reports shards without a leader, grouped by cause.
@@ -68,7 +74,7 @@ func ExplainOutages(in cluster.Inspector, statuses []*pdpb.ShardStatus) {
 // isLeaderless reports whether a shard has had no leader for longer than reportAfter. It returns false if the driver
 // was just elected and has not heard from the shard's stores yet.
 func isLeaderless(sh cluster.ShardFacts) bool {
-	return sh.Record.Generation > 0 && sh.Leader == 0 && sh.SinceLed > reportAfter && !sh.AwaitsReports
+	return sh.Record.Generation > 0 && sh.Leader == 0 && !sh.Followed && sh.SinceLed > reportAfter && !sh.AwaitsReports
 }
 
 func whyLeaderless(in cluster.Inspector, sh cluster.ShardFacts) (why, todo string) {
@@ -106,7 +112,7 @@ func whyRecovering(in cluster.Inspector, shard ident.ShardID, r *cluster.Recover
 	case len(away) > 0:
 		todo = startOrForce(phrase.Stores(away), shard)
 	case len(awaited) == 0:
-		todo = fmt.Sprintf("miructl shard recover %v shows the options", shard)
+		todo = fmt.Sprintf("miructl shard recover %v shows the options%s", shard, forAllShards)
 	}
 	return why, todo
 }
@@ -116,7 +122,9 @@ func whyRecovering(in cluster.Inspector, shard ident.ShardID, r *cluster.Recover
 func whyNoElection(in cluster.Inspector, shard ident.ShardID, outage cluster.OutageFacts) (why, todo string) {
 	away := map[metapb.StoreState][]ident.StoreID{}
 	var start []ident.StoreID
-	for _, p := range outage.Members {
+	// Shards that miss the same stores get the same text, and so share an issue.
+	byStore := func(a, b *metapb.Peer) int { return cmp.Compare(a.Store, b.Store) }
+	for _, p := range slices.SortedFunc(slices.Values(outage.Members), byStore) {
 		if s := in.Store(ident.StoreID(p.Store)); s.Record != nil && !s.Connected {
 			away[s.State] = append(away[s.State], s.ID)
 			if !s.Removed() {
@@ -139,18 +147,18 @@ func whyNoElection(in cluster.Inspector, shard ident.ShardID, outage cluster.Out
 	case len(away[metapb.StoreState_STORE_STATE_DOWN]) > 0:
 		todo = startOrForce(phrase.Stores(start), shard)
 	case len(start) > 0:
-		todo = "start " + phrase.Stores(start) + " again"
+		todo = "start " + phrase.Stores(start) + " again; if that is impossible, see " + forcedRecoveryRunbook
 	// If all missing stores have been removed from the cluster, none can be restarted, so suggest a forced recovery.
 	// They may have been removed by the forced recovery of another shard.
 	case len(away) > 0:
-		todo = fmt.Sprintf("miructl shard recover %v shows the options", shard)
+		todo = fmt.Sprintf("miructl shard recover %v shows the options%s", shard, forAllShards)
 	}
 	return strings.Join(causes, ", "), todo
 }
 
 // startOrForce is the remedy for a shard that waits for stores which may never return.
 func startOrForce(stores string, shard ident.ShardID) string {
-	return fmt.Sprintf("start %s again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose", stores, shard)
+	return fmt.Sprintf("start %s again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose%s", stores, shard, forAllShards)
 }
 
 // findOrphans reports shards whose leader has only recently become unknown (R77). That happens when the leader's
@@ -161,7 +169,7 @@ func (c *check) findOrphans() []Issue {
 	n := 0
 	for _, sh := range c.shards {
 		unknown := sh.Orphaned || (sh.Record.Generation > 0 && sh.AwaitsReports && !c.hasConfirmedLeader(sh))
-		if unknown && !isLeaderless(sh) {
+		if unknown && !sh.Followed && !isLeaderless(sh) {
 			n++
 		}
 	}
@@ -172,8 +180,8 @@ func (c *check) findOrphans() []Issue {
 }
 
 // hasConfirmedLeader reports whether the shard has a leader and a majority of its voters are running. The leader's
-// word alone is not enough: the leader of an idle shard stops sending heartbeats, and does not notice that its
-// followers are gone.
+// word alone is not enough for a new driver: the followers may have died with the former driver, and their leader needs
+// two election timeouts to notice that.
 func (c *check) hasConfirmedLeader(sh cluster.ShardFacts) bool {
 	voters, running := c.in.Voters(sh.ID), 0
 	for _, voter := range voters {

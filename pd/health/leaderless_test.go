@@ -30,7 +30,8 @@ func TestQuorumLossIsReportedWithItsCause(t *testing.T) {
 	}
 	issues := w.lines()
 	for _, want := range []string{
-		"2 shards, such as shard 1, have no leader for 14 s: stores 2 and 3 disconnected: start stores 2 and 3 again",
+		"2 shards, such as shard 1, have no leader for 14 s: stores 2 and 3 disconnected: start stores 2 and 3 again; if that is impossible, see " +
+			forcedRecoveryRunbook,
 		"store 2 at 10.0.0.2:7600 is disconnected for 14 s: " + startIt,
 	} {
 		if !slices.Contains(issues, want) {
@@ -103,4 +104,15 @@ func TestARecoveryThatGoesOnByItselfAsksForNothing(t *testing.T) {
 	w.passWithLinks(6, reportedLinks{1: nil, 2: nil})
 	w.wants(w.outage(1), "it has lost its majority, and is being recovered; 2 of 3 stores have stopped and reported their state; "+
 		"store 3 has not reported, and the recovery goes on by itself within 30 s; no write is lost")
+}
+
+func TestStoresThatAreOnlyCutOffFromTheDriverAreNoOutage(t *testing.T) {
+	w := formed(t)
+	w.Hangup(w.sessions[2])
+	w.Hangup(w.sessions[1])
+	w.passWithLinks(10, reportedLinks{3: nil}) // it still follows stores 1 and 2
+	w.wants(w.hasOutage(), false)
+	w.report(3, false, running(1, 3, 0, 1))
+	w.wantsPart(w.outage(1), "stores 1 and 2 disconnected")
+	w.wants(w.outage(2), "")
 }

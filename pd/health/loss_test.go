@@ -28,3 +28,15 @@ func TestALossIsReportedForADayWhateverFollows(t *testing.T) {
 	w.pass(time.Second)
 	w.wants(len(w.check().findLosses()), 0)
 }
+
+func TestShardsWithTheSameLossShareAnIssue(t *testing.T) {
+	w := formed(t)
+	for id, what := range map[uint64]string{1: "forced", 2: "forced", 3: "forced", 4: "the power failed", 5: "forced"} {
+		at := w.now.Add(-time.Duration(id) * time.Second)
+		w.ApplyShard(&metapb.Shard{Id: id, Generation: 2, Formation: &metapb.Formation{Generation: 2, Loss: what, AtMs: uint64(at.UnixMilli())}}, w.now)
+	}
+	issues := w.check().findLosses()
+	w.wants(len(issues), 2)
+	w.wants(issues[0].What, "shards 1-3, 5 were recovered between 1 s and 5 s ago: forced")
+	w.wantsPart(issues[1].What, "shard 4 was recovered 4 s ago")
+}

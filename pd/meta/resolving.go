@@ -31,8 +31,8 @@ func (t *Term) Resolve(ctx context.Context, resolved []Resolved) ([]Shard, error
 }
 
 // Recover writes a forced recovery of a shard to etcd. In one transaction, it replaces the shard's record and
-// permanently removes the given dead stores from the cluster. It returns the new records of the shard and of these
-// stores.
+// permanently removes the given dead stores from the cluster. It returns the new records of the shard and of the
+// stores that it has removed.
 func (t *Term) Recover(ctx context.Context, r Resolved, dead []ident.StoreID) (Shard, []Store, error) {
 	if len(dead) > chunk {
 		return Shard{}, nil, refuse("%d stores are too many to be declared dead at once: at most %d", len(dead), chunk)
@@ -49,6 +49,10 @@ func (t *Term) Recover(ctx context.Context, r Resolved, dead []ident.StoreID) (S
 		}
 		if s == nil {
 			return Shard{}, nil, refuse("store %v is not registered in this cluster", id)
+		}
+		// The recovery of another shard has banned it. Each write would send the list of stores to all processes again.
+		if s.State == metapb.StoreState_STORE_STATE_REMOVED {
+			continue
 		}
 		conditions = append(conditions, unchanged(storeKey(id), s.Revision))
 		s.State = metapb.StoreState_STORE_STATE_REMOVED

@@ -265,6 +265,57 @@ func (TimeoutCause) EnumDescriptor() ([]byte, []int) {
 	return file_pdpb_pd_proto_rawDescGZIP(), []int{3}
 }
 
+type RecoveryObstacle int32
+
+const (
+	RecoveryObstacle_RECOVERY_OBSTACLE_UNSPECIFIED RecoveryObstacle = 0
+	// The shard has a leader, or gets one without an administrator.
+	RecoveryObstacle_RECOVERY_OBSTACLE_NEEDLESS RecoveryObstacle = 1
+	// The placement driver cannot tell yet. Ask again in a few seconds.
+	RecoveryObstacle_RECOVERY_OBSTACLE_TOO_EARLY RecoveryObstacle = 2
+)
+
+// Enum value maps for RecoveryObstacle.
+var (
+	RecoveryObstacle_name = map[int32]string{
+		0: "RECOVERY_OBSTACLE_UNSPECIFIED",
+		1: "RECOVERY_OBSTACLE_NEEDLESS",
+		2: "RECOVERY_OBSTACLE_TOO_EARLY",
+	}
+	RecoveryObstacle_value = map[string]int32{
+		"RECOVERY_OBSTACLE_UNSPECIFIED": 0,
+		"RECOVERY_OBSTACLE_NEEDLESS":    1,
+		"RECOVERY_OBSTACLE_TOO_EARLY":   2,
+	}
+)
+
+func (x RecoveryObstacle) Enum() *RecoveryObstacle {
+	p := new(RecoveryObstacle)
+	*p = x
+	return p
+}
+
+func (x RecoveryObstacle) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RecoveryObstacle) Descriptor() protoreflect.EnumDescriptor {
+	return file_pdpb_pd_proto_enumTypes[4].Descriptor()
+}
+
+func (RecoveryObstacle) Type() protoreflect.EnumType {
+	return &file_pdpb_pd_proto_enumTypes[4]
+}
+
+func (x RecoveryObstacle) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RecoveryObstacle.Descriptor instead.
+func (RecoveryObstacle) EnumDescriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{4}
+}
+
 type DiscoverRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Placement drivers of other clusters that the calling store or router has
@@ -6028,9 +6079,16 @@ type RecoverShardResponse struct {
 	// What blocks the recovery; empty if nothing does.
 	Obstacle string `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	// The placement driver has done its part of the recovery.
-	Committed     bool `protobuf:"varint,7,opt,name=committed,proto3" json:"committed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Committed bool `protobuf:"varint,7,opt,name=committed,proto3" json:"committed,omitempty"`
+	// Set if the obstacle needs nothing from the administrator.
+	ObstacleKind RecoveryObstacle `protobuf:"varint,8,opt,name=obstacle_kind,json=obstacleKind,proto3,enum=miruvor.pd.v1.RecoveryObstacle" json:"obstacle_kind,omitempty"`
+	// The stores that answer and have a state of the shard, and the end of the longest of their logs.
+	Survivors []uint64 `protobuf:"varint,9,rep,packed,name=survivors,proto3" json:"survivors,omitempty"`
+	LastIndex uint64   `protobuf:"varint,10,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	// How many entries beyond last_index another store had reported as committed. More may be missing.
+	MissingEntries uint64 `protobuf:"varint,11,opt,name=missing_entries,json=missingEntries,proto3" json:"missing_entries,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RecoverShardResponse) Reset() {
@@ -6110,6 +6168,34 @@ func (x *RecoverShardResponse) GetCommitted() bool {
 		return x.Committed
 	}
 	return false
+}
+
+func (x *RecoverShardResponse) GetObstacleKind() RecoveryObstacle {
+	if x != nil {
+		return x.ObstacleKind
+	}
+	return RecoveryObstacle_RECOVERY_OBSTACLE_UNSPECIFIED
+}
+
+func (x *RecoverShardResponse) GetSurvivors() []uint64 {
+	if x != nil {
+		return x.Survivors
+	}
+	return nil
+}
+
+func (x *RecoverShardResponse) GetLastIndex() uint64 {
+	if x != nil {
+		return x.LastIndex
+	}
+	return 0
+}
+
+func (x *RecoverShardResponse) GetMissingEntries() uint64 {
+	if x != nil {
+		return x.MissingEntries
+	}
+	return 0
 }
 
 // LevelStatus describes the cluster's feature level.
@@ -6909,7 +6995,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\aattempt\x18\x04 \x01(\x04R\aattempt\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x05 \x01(\rR\n" +
-	"generation\"\xd2\x01\n" +
+	"generation\"\xfe\x02\n" +
 	"\x14RecoverShardResponse\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -6919,7 +7005,13 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tstatement\x18\x04 \x03(\tR\tstatement\x12\x12\n" +
 	"\x04loss\x18\x05 \x03(\tR\x04loss\x12\x1a\n" +
 	"\bobstacle\x18\x06 \x01(\tR\bobstacle\x12\x1c\n" +
-	"\tcommitted\x18\a \x01(\bR\tcommitted\"\xbf\x01\n" +
+	"\tcommitted\x18\a \x01(\bR\tcommitted\x12D\n" +
+	"\robstacle_kind\x18\b \x01(\x0e2\x1f.miruvor.pd.v1.RecoveryObstacleR\fobstacleKind\x12\x1c\n" +
+	"\tsurvivors\x18\t \x03(\x04R\tsurvivors\x12\x1d\n" +
+	"\n" +
+	"last_index\x18\n" +
+	" \x01(\x04R\tlastIndex\x12'\n" +
+	"\x0fmissing_entries\x18\v \x01(\x04R\x0emissingEntries\"\xbf\x01\n" +
 	"\vLevelStatus\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12!\n" +
 	"\fnewest_level\x18\x02 \x01(\rR\vnewestLevel\x122\n" +
@@ -6970,7 +7062,11 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x19TIMEOUT_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17TIMEOUT_CAUSE_NO_ANSWER\x10\x01\x12\x16\n" +
 	"\x12TIMEOUT_CAUSE_BUSY\x10\x02\x12\x1b\n" +
-	"\x17TIMEOUT_CAUSE_NO_LEADER\x10\x032\xc2\b\n" +
+	"\x17TIMEOUT_CAUSE_NO_LEADER\x10\x03*v\n" +
+	"\x10RecoveryObstacle\x12!\n" +
+	"\x1dRECOVERY_OBSTACLE_UNSPECIFIED\x10\x00\x12\x1e\n" +
+	"\x1aRECOVERY_OBSTACLE_NEEDLESS\x10\x01\x12\x1f\n" +
+	"\x1bRECOVERY_OBSTACLE_TOO_EARLY\x10\x022\xc2\b\n" +
 	"\x02PD\x12K\n" +
 	"\bDiscover\x12\x1e.miruvor.pd.v1.DiscoverRequest\x1a\x1f.miruvor.pd.v1.DiscoverResponse\x12K\n" +
 	"\bRegister\x12\x1e.miruvor.pd.v1.RegisterRequest\x1a\x1f.miruvor.pd.v1.RegisterResponse\x12W\n" +
@@ -7002,267 +7098,269 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 	return file_pdpb_pd_proto_rawDescData
 }
 
-var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
 var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),               // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),                 // 1: miruvor.pd.v1.SplitStage
 	(PeerChangeKind)(0),             // 2: miruvor.pd.v1.PeerChangeKind
 	(TimeoutCause)(0),               // 3: miruvor.pd.v1.TimeoutCause
-	(*DiscoverRequest)(nil),         // 4: miruvor.pd.v1.DiscoverRequest
-	(*ForeignDriver)(nil),           // 5: miruvor.pd.v1.ForeignDriver
-	(*DiscoverResponse)(nil),        // 6: miruvor.pd.v1.DiscoverResponse
-	(*LeaderHint)(nil),              // 7: miruvor.pd.v1.LeaderHint
-	(*ClusterSettings)(nil),         // 8: miruvor.pd.v1.ClusterSettings
-	(*RegisterRequest)(nil),         // 9: miruvor.pd.v1.RegisterRequest
-	(*ReplaceStoreRequest)(nil),     // 10: miruvor.pd.v1.ReplaceStoreRequest
-	(*ReplaceStoreResponse)(nil),    // 11: miruvor.pd.v1.ReplaceStoreResponse
-	(*CheckRebuiltRequest)(nil),     // 12: miruvor.pd.v1.CheckRebuiltRequest
-	(*CheckRebuiltResponse)(nil),    // 13: miruvor.pd.v1.CheckRebuiltResponse
-	(*StoreReadiness)(nil),          // 14: miruvor.pd.v1.StoreReadiness
-	(*RegisterResponse)(nil),        // 15: miruvor.pd.v1.RegisterResponse
-	(*ReplicaReport)(nil),           // 16: miruvor.pd.v1.ReplicaReport
-	(*TxnReport)(nil),               // 17: miruvor.pd.v1.TxnReport
-	(*SplitReport)(nil),             // 18: miruvor.pd.v1.SplitReport
-	(*CopySummary)(nil),             // 19: miruvor.pd.v1.CopySummary
-	(*EndProof)(nil),                // 20: miruvor.pd.v1.EndProof
-	(*FollowerProgress)(nil),        // 21: miruvor.pd.v1.FollowerProgress
-	(*SealReport)(nil),              // 22: miruvor.pd.v1.SealReport
-	(*LogPosition)(nil),             // 23: miruvor.pd.v1.LogPosition
-	(*SnapshotProgress)(nil),        // 24: miruvor.pd.v1.SnapshotProgress
-	(*StoreStats)(nil),              // 25: miruvor.pd.v1.StoreStats
-	(*ProcessUsage)(nil),            // 26: miruvor.pd.v1.ProcessUsage
-	(*DurabilityReport)(nil),        // 27: miruvor.pd.v1.DurabilityReport
-	(*BrokenLink)(nil),              // 28: miruvor.pd.v1.BrokenLink
-	(*StoreProblem)(nil),            // 29: miruvor.pd.v1.StoreProblem
-	(*StoreReport)(nil),             // 30: miruvor.pd.v1.StoreReport
-	(*Orders)(nil),                  // 31: miruvor.pd.v1.Orders
-	(*Order)(nil),                   // 32: miruvor.pd.v1.Order
-	(*Suspend)(nil),                 // 33: miruvor.pd.v1.Suspend
-	(*Reserve)(nil),                 // 34: miruvor.pd.v1.Reserve
-	(*Form)(nil),                    // 35: miruvor.pd.v1.Form
-	(*Create)(nil),                  // 36: miruvor.pd.v1.Create
-	(*Change)(nil),                  // 37: miruvor.pd.v1.Change
-	(*PeerChange)(nil),              // 38: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),              // 39: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),                // 40: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                   // 41: miruvor.pd.v1.Admit
-	(*Discard)(nil),                 // 42: miruvor.pd.v1.Discard
-	(*MakeRoom)(nil),                // 43: miruvor.pd.v1.MakeRoom
-	(*Seal)(nil),                    // 44: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                  // 45: miruvor.pd.v1.Unseal
-	(*PrepareSplit)(nil),            // 46: miruvor.pd.v1.PrepareSplit
-	(*Mark)(nil),                    // 47: miruvor.pd.v1.Mark
-	(*EndShard)(nil),                // 48: miruvor.pd.v1.EndShard
-	(*CopyParent)(nil),              // 49: miruvor.pd.v1.CopyParent
-	(*RouteVersion)(nil),            // 50: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                   // 51: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),      // 52: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),             // 53: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),            // 54: miruvor.pd.v1.RouterReport
-	(*RouterState)(nil),             // 55: miruvor.pd.v1.RouterState
-	(*Timeouts)(nil),                // 56: miruvor.pd.v1.Timeouts
-	(*LimitRefusals)(nil),           // 57: miruvor.pd.v1.LimitRefusals
-	(*RouterTraffic)(nil),           // 58: miruvor.pd.v1.RouterTraffic
-	(*ObservedMode)(nil),            // 59: miruvor.pd.v1.ObservedMode
-	(*RouterAck)(nil),               // 60: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),    // 61: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),   // 62: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),                 // 63: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),       // 64: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),      // 65: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),             // 66: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),       // 67: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),      // 68: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),             // 69: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),           // 70: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),           // 71: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),     // 72: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),    // 73: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),             // 74: miruvor.pd.v1.LevelStatus
-	(*RecordsCopy)(nil),             // 75: miruvor.pd.v1.RecordsCopy
-	(*OfferRecordsRequest)(nil),     // 76: miruvor.pd.v1.OfferRecordsRequest
-	(*OfferRecordsResponse)(nil),    // 77: miruvor.pd.v1.OfferRecordsResponse
-	nil,                             // 78: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	nil,                             // 79: miruvor.pd.v1.RouterTraffic.LabelsEntry
-	nil,                             // 80: miruvor.pd.v1.RouterTraffic.RatesEntry
-	nil,                             // 81: miruvor.pd.v1.RecordsCopy.RecordsEntry
-	(*ProcessReport)(nil),           // 82: miruvor.pd.v1.ProcessReport
-	(*metapb.Durability)(nil),       // 83: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),            // 84: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),         // 85: miruvor.meta.v1.BootMark
-	(*metapb.DirectorySummary)(nil), // 86: miruvor.meta.v1.DirectorySummary
-	(*metapb.Store)(nil),            // 87: miruvor.meta.v1.Store
-	(*metapb.DurabilityPlan)(nil),   // 88: miruvor.meta.v1.DurabilityPlan
-	(*metapb.Epoch)(nil),            // 89: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 90: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),            // 91: miruvor.meta.v1.Fence
-	(*EarlyExpiry)(nil),             // 92: miruvor.pd.v1.EarlyExpiry
-	(*Redating)(nil),                // 93: miruvor.pd.v1.Redating
-	(metapb.MajoritySync)(0),        // 94: miruvor.meta.v1.MajoritySync
-	(*KeptCopy)(nil),                // 95: miruvor.pd.v1.KeptCopy
-	(metapb.LeaseStage)(0),          // 96: miruvor.meta.v1.LeaseStage
-	(*VerifyReport)(nil),            // 97: miruvor.pd.v1.VerifyReport
-	(*KeptCall)(nil),                // 98: miruvor.pd.v1.KeptCall
-	(*metapb.Shard)(nil),            // 99: miruvor.meta.v1.Shard
-	(*Verify)(nil),                  // 100: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),        // 101: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),            // 102: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),          // 103: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),            // 104: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),           // 105: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),             // 106: miruvor.pd.v1.Authentication
-	(*AnswerKeptCallRequest)(nil),   // 107: miruvor.pd.v1.AnswerKeptCallRequest
-	(*AnswerKeptCallResponse)(nil),  // 108: miruvor.pd.v1.AnswerKeptCallResponse
+	(RecoveryObstacle)(0),           // 4: miruvor.pd.v1.RecoveryObstacle
+	(*DiscoverRequest)(nil),         // 5: miruvor.pd.v1.DiscoverRequest
+	(*ForeignDriver)(nil),           // 6: miruvor.pd.v1.ForeignDriver
+	(*DiscoverResponse)(nil),        // 7: miruvor.pd.v1.DiscoverResponse
+	(*LeaderHint)(nil),              // 8: miruvor.pd.v1.LeaderHint
+	(*ClusterSettings)(nil),         // 9: miruvor.pd.v1.ClusterSettings
+	(*RegisterRequest)(nil),         // 10: miruvor.pd.v1.RegisterRequest
+	(*ReplaceStoreRequest)(nil),     // 11: miruvor.pd.v1.ReplaceStoreRequest
+	(*ReplaceStoreResponse)(nil),    // 12: miruvor.pd.v1.ReplaceStoreResponse
+	(*CheckRebuiltRequest)(nil),     // 13: miruvor.pd.v1.CheckRebuiltRequest
+	(*CheckRebuiltResponse)(nil),    // 14: miruvor.pd.v1.CheckRebuiltResponse
+	(*StoreReadiness)(nil),          // 15: miruvor.pd.v1.StoreReadiness
+	(*RegisterResponse)(nil),        // 16: miruvor.pd.v1.RegisterResponse
+	(*ReplicaReport)(nil),           // 17: miruvor.pd.v1.ReplicaReport
+	(*TxnReport)(nil),               // 18: miruvor.pd.v1.TxnReport
+	(*SplitReport)(nil),             // 19: miruvor.pd.v1.SplitReport
+	(*CopySummary)(nil),             // 20: miruvor.pd.v1.CopySummary
+	(*EndProof)(nil),                // 21: miruvor.pd.v1.EndProof
+	(*FollowerProgress)(nil),        // 22: miruvor.pd.v1.FollowerProgress
+	(*SealReport)(nil),              // 23: miruvor.pd.v1.SealReport
+	(*LogPosition)(nil),             // 24: miruvor.pd.v1.LogPosition
+	(*SnapshotProgress)(nil),        // 25: miruvor.pd.v1.SnapshotProgress
+	(*StoreStats)(nil),              // 26: miruvor.pd.v1.StoreStats
+	(*ProcessUsage)(nil),            // 27: miruvor.pd.v1.ProcessUsage
+	(*DurabilityReport)(nil),        // 28: miruvor.pd.v1.DurabilityReport
+	(*BrokenLink)(nil),              // 29: miruvor.pd.v1.BrokenLink
+	(*StoreProblem)(nil),            // 30: miruvor.pd.v1.StoreProblem
+	(*StoreReport)(nil),             // 31: miruvor.pd.v1.StoreReport
+	(*Orders)(nil),                  // 32: miruvor.pd.v1.Orders
+	(*Order)(nil),                   // 33: miruvor.pd.v1.Order
+	(*Suspend)(nil),                 // 34: miruvor.pd.v1.Suspend
+	(*Reserve)(nil),                 // 35: miruvor.pd.v1.Reserve
+	(*Form)(nil),                    // 36: miruvor.pd.v1.Form
+	(*Create)(nil),                  // 37: miruvor.pd.v1.Create
+	(*Change)(nil),                  // 38: miruvor.pd.v1.Change
+	(*PeerChange)(nil),              // 39: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),              // 40: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),                // 41: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                   // 42: miruvor.pd.v1.Admit
+	(*Discard)(nil),                 // 43: miruvor.pd.v1.Discard
+	(*MakeRoom)(nil),                // 44: miruvor.pd.v1.MakeRoom
+	(*Seal)(nil),                    // 45: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                  // 46: miruvor.pd.v1.Unseal
+	(*PrepareSplit)(nil),            // 47: miruvor.pd.v1.PrepareSplit
+	(*Mark)(nil),                    // 48: miruvor.pd.v1.Mark
+	(*EndShard)(nil),                // 49: miruvor.pd.v1.EndShard
+	(*CopyParent)(nil),              // 50: miruvor.pd.v1.CopyParent
+	(*RouteVersion)(nil),            // 51: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                   // 52: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),      // 53: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),             // 54: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),            // 55: miruvor.pd.v1.RouterReport
+	(*RouterState)(nil),             // 56: miruvor.pd.v1.RouterState
+	(*Timeouts)(nil),                // 57: miruvor.pd.v1.Timeouts
+	(*LimitRefusals)(nil),           // 58: miruvor.pd.v1.LimitRefusals
+	(*RouterTraffic)(nil),           // 59: miruvor.pd.v1.RouterTraffic
+	(*ObservedMode)(nil),            // 60: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),               // 61: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),    // 62: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),   // 63: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),                 // 64: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),       // 65: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),      // 66: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),             // 67: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),       // 68: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),      // 69: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),             // 70: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),           // 71: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),           // 72: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),     // 73: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),    // 74: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),             // 75: miruvor.pd.v1.LevelStatus
+	(*RecordsCopy)(nil),             // 76: miruvor.pd.v1.RecordsCopy
+	(*OfferRecordsRequest)(nil),     // 77: miruvor.pd.v1.OfferRecordsRequest
+	(*OfferRecordsResponse)(nil),    // 78: miruvor.pd.v1.OfferRecordsResponse
+	nil,                             // 79: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	nil,                             // 80: miruvor.pd.v1.RouterTraffic.LabelsEntry
+	nil,                             // 81: miruvor.pd.v1.RouterTraffic.RatesEntry
+	nil,                             // 82: miruvor.pd.v1.RecordsCopy.RecordsEntry
+	(*ProcessReport)(nil),           // 83: miruvor.pd.v1.ProcessReport
+	(*metapb.Durability)(nil),       // 84: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),            // 85: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),         // 86: miruvor.meta.v1.BootMark
+	(*metapb.DirectorySummary)(nil), // 87: miruvor.meta.v1.DirectorySummary
+	(*metapb.Store)(nil),            // 88: miruvor.meta.v1.Store
+	(*metapb.DurabilityPlan)(nil),   // 89: miruvor.meta.v1.DurabilityPlan
+	(*metapb.Epoch)(nil),            // 90: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 91: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),            // 92: miruvor.meta.v1.Fence
+	(*EarlyExpiry)(nil),             // 93: miruvor.pd.v1.EarlyExpiry
+	(*Redating)(nil),                // 94: miruvor.pd.v1.Redating
+	(metapb.MajoritySync)(0),        // 95: miruvor.meta.v1.MajoritySync
+	(*KeptCopy)(nil),                // 96: miruvor.pd.v1.KeptCopy
+	(metapb.LeaseStage)(0),          // 97: miruvor.meta.v1.LeaseStage
+	(*VerifyReport)(nil),            // 98: miruvor.pd.v1.VerifyReport
+	(*KeptCall)(nil),                // 99: miruvor.pd.v1.KeptCall
+	(*metapb.Shard)(nil),            // 100: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 101: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 102: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 103: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 104: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 105: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 106: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 107: miruvor.pd.v1.Authentication
+	(*AnswerKeptCallRequest)(nil),   // 108: miruvor.pd.v1.AnswerKeptCallRequest
+	(*AnswerKeptCallResponse)(nil),  // 109: miruvor.pd.v1.AnswerKeptCallResponse
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
-	5,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	63,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	82,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
-	54,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	83,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	84,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	78,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	85,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
-	75,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	86,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
-	8,   // 10: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	87,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	88,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	6,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
+	64,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	83,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
+	55,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	84,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	85,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	79,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	86,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	76,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	87,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
+	9,   // 10: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	88,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	89,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
 	0,   // 13: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	89,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	90,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	24,  // 16: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	24,  // 17: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	91,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	21,  // 19: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	22,  // 20: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	18,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
-	20,  // 22: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
-	17,  // 23: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
-	92,  // 24: miruvor.pd.v1.ReplicaReport.early_expiries:type_name -> miruvor.pd.v1.EarlyExpiry
-	93,  // 25: miruvor.pd.v1.ReplicaReport.redating:type_name -> miruvor.pd.v1.Redating
-	94,  // 26: miruvor.pd.v1.ReplicaReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
+	90,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	91,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	25,  // 16: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	25,  // 17: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	92,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	22,  // 19: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	23,  // 20: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	19,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
+	21,  // 22: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
+	18,  // 23: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
+	93,  // 24: miruvor.pd.v1.ReplicaReport.early_expiries:type_name -> miruvor.pd.v1.EarlyExpiry
+	94,  // 25: miruvor.pd.v1.ReplicaReport.redating:type_name -> miruvor.pd.v1.Redating
+	95,  // 26: miruvor.pd.v1.ReplicaReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
 	1,   // 27: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	19,  // 28: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	23,  // 29: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
-	94,  // 30: miruvor.pd.v1.SealReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
-	29,  // 31: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	28,  // 32: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	27,  // 33: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	95,  // 34: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
-	26,  // 35: miruvor.pd.v1.StoreStats.process:type_name -> miruvor.pd.v1.ProcessUsage
-	83,  // 36: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	96,  // 37: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
-	9,   // 38: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	16,  // 39: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	25,  // 40: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	75,  // 41: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	97,  // 42: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	32,  // 43: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	87,  // 44: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	14,  // 45: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	88,  // 46: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	75,  // 47: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	98,  // 48: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
-	99,  // 49: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	34,  // 50: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	35,  // 51: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	36,  // 52: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	37,  // 53: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	39,  // 54: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	40,  // 55: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	42,  // 56: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	41,  // 57: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	100, // 58: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	44,  // 59: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	45,  // 60: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	46,  // 61: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	47,  // 62: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	48,  // 63: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	49,  // 64: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	33,  // 65: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	43,  // 66: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
-	91,  // 67: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	38,  // 68: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	20,  // 28: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	24,  // 29: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
+	95,  // 30: miruvor.pd.v1.SealReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
+	30,  // 31: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	29,  // 32: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	28,  // 33: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
+	96,  // 34: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
+	27,  // 35: miruvor.pd.v1.StoreStats.process:type_name -> miruvor.pd.v1.ProcessUsage
+	84,  // 36: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	97,  // 37: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
+	10,  // 38: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	17,  // 39: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	26,  // 40: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	76,  // 41: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	98,  // 42: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	33,  // 43: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	88,  // 44: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	15,  // 45: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	89,  // 46: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	76,  // 47: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	99,  // 48: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
+	100, // 49: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	35,  // 50: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	36,  // 51: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	37,  // 52: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	38,  // 53: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	40,  // 54: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	41,  // 55: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	43,  // 56: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	42,  // 57: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	101, // 58: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	45,  // 59: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	46,  // 60: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	47,  // 61: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	48,  // 62: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	49,  // 63: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	50,  // 64: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	34,  // 65: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	44,  // 66: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
+	92,  // 67: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	39,  // 68: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
 	2,   // 69: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	91,  // 70: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	101, // 71: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	89,  // 72: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	90,  // 73: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	50,  // 74: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	50,  // 75: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	51,  // 76: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	87,  // 77: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	54,  // 78: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	102, // 79: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	55,  // 80: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	28,  // 81: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	103, // 82: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	59,  // 83: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	58,  // 84: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
-	57,  // 85: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
-	56,  // 86: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
+	92,  // 70: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	102, // 71: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	90,  // 72: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	91,  // 73: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	51,  // 74: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	51,  // 75: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	52,  // 76: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	88,  // 77: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	55,  // 78: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	103, // 79: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	56,  // 80: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	29,  // 81: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	104, // 82: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	60,  // 83: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	59,  // 84: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
+	58,  // 85: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
+	57,  // 86: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
 	3,   // 87: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
-	79,  // 88: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
-	80,  // 89: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
-	8,   // 90: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	88,  // 91: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	54,  // 92: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	63,  // 93: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	74,  // 94: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	63,  // 95: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	63,  // 96: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	104, // 97: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	105, // 98: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	106, // 99: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	66,  // 100: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	87,  // 101: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	25,  // 102: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	69,  // 103: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	99,  // 104: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	51,  // 105: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	71,  // 106: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	70,  // 107: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	16,  // 108: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	63,  // 109: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	81,  // 110: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	9,   // 111: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	75,  // 112: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	16,  // 113: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	4,   // 114: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	9,   // 115: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	10,  // 116: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	12,  // 117: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	30,  // 118: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	52,  // 119: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	54,  // 120: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	76,  // 121: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	107, // 122: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
-	61,  // 123: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	64,  // 124: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	67,  // 125: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	72,  // 126: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	4,   // 127: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	6,   // 128: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	15,  // 129: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	11,  // 130: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	13,  // 131: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	31,  // 132: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	53,  // 133: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	60,  // 134: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	77,  // 135: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	108, // 136: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
-	62,  // 137: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	65,  // 138: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	68,  // 139: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	73,  // 140: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	6,   // 141: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	128, // [128:142] is the sub-list for method output_type
-	114, // [114:128] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	80,  // 88: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
+	81,  // 89: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
+	9,   // 90: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	89,  // 91: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	55,  // 92: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	64,  // 93: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	75,  // 94: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	64,  // 95: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	64,  // 96: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	105, // 97: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	106, // 98: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	107, // 99: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	67,  // 100: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	88,  // 101: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	26,  // 102: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	70,  // 103: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	100, // 104: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	52,  // 105: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	72,  // 106: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	71,  // 107: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	17,  // 108: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	4,   // 109: miruvor.pd.v1.RecoverShardResponse.obstacle_kind:type_name -> miruvor.pd.v1.RecoveryObstacle
+	64,  // 110: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	82,  // 111: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	10,  // 112: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	76,  // 113: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	17,  // 114: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	5,   // 115: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	10,  // 116: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	11,  // 117: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	13,  // 118: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	31,  // 119: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	53,  // 120: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	55,  // 121: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	77,  // 122: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	108, // 123: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
+	62,  // 124: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	65,  // 125: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	68,  // 126: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	73,  // 127: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	5,   // 128: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	7,   // 129: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	16,  // 130: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	12,  // 131: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	14,  // 132: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	32,  // 133: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	54,  // 134: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	61,  // 135: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	78,  // 136: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	109, // 137: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
+	63,  // 138: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	66,  // 139: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	69,  // 140: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	74,  // 141: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	7,   // 142: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	129, // [129:143] is the sub-list for method output_type
+	115, // [115:129] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -7302,7 +7400,7 @@ func file_pdpb_pd_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
-			NumEnums:      4,
+			NumEnums:      5,
 			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   2,
