@@ -65,9 +65,7 @@ func (c *Cluster) AskPD(ctx context.Context, fn func(context.Context, *pdclient.
 	if _, err := c.Credentials(); err != nil {
 		return err
 	}
-	// Allow extra time in case a new placement driver is taking over. Use at least c.Timeout, because the
-	// multiplication can overflow.
-	ctx, cancel := context.WithTimeout(ctx, max(c.Timeout, takeoverTimeouts*c.Timeout))
+	ctx, cancel := context.WithTimeout(ctx, c.PDTimeout())
 	defer cancel()
 	pd, err := c.FindPD(ctx)
 	if err != nil {
@@ -77,6 +75,10 @@ func (c *Cluster) AskPD(ctx context.Context, fn func(context.Context, *pdclient.
 	pd.SetTimeout(c.Timeout)
 	return fn(ctx, pd)
 }
+
+// PDTimeout bounds a call of the placement drivers. It allows extra time in case a new one is taking over, and is at
+// least c.Timeout, because the multiplication can overflow.
+func (c *Cluster) PDTimeout() time.Duration { return max(c.Timeout, takeoverTimeouts*c.Timeout) }
 
 // takeoverTimeouts, multiplied by --timeout, is how long a command waits for a new leader of the placement drivers.
 // The election takes 5 s. If a store has died too, the new leader needs up to 15 s more before it is ready.
@@ -252,6 +254,11 @@ func (c *Cluster) expectsRouters(ctx context.Context, failure error, waited time
 	return expected
 }
 
+// WithoutDrivers is the remedy for placement drivers that have no majority.
+const WithoutDrivers = `to do: start the stopped placement drivers, or repair the network between them. If they are lost for good, follow
+  docs/operations/disasters.md#two-machines-of-three-are-lost if their machines are lost, or
+  docs/operations/placement-driver.md#recover-from-the-stores if only their directories are`
+
 // Explain adds a remedy to a connection error.
 func (c *Cluster) Explain(err error) error {
 	if pdclient.Refused(err) || errors.Is(err, context.Canceled) || errors.Is(err, level.ErrBelowFloor) {
@@ -261,10 +268,10 @@ func (c *Cluster) Explain(err error) error {
 		return exit.Unreachable(fmt.Errorf("a new leader of the placement drivers waits for the stores: try again, or raise --timeout. %w", err))
 	}
 	if pdclient.Answered(err) {
-		return exit.Unreachable(fmt.Errorf("the placement drivers have no leader: is a majority of them running? %w", err))
+		return exit.Unreachable(fmt.Errorf("the placement drivers have no leader: is a majority of them running? %w\n%s", err, WithoutDrivers))
 	}
 	if c.found {
-		return exit.Unreachable(fmt.Errorf("no placement driver answers; the rest of the cluster keeps serving: is miruvor-pd running? %w", err))
+		return exit.Unreachable(fmt.Errorf("no placement driver answers; the rest of the cluster keeps serving: is miruvor-pd running? %w\n%s", err, WithoutDrivers))
 	}
 	return exit.Unreachable(fmt.Errorf("cannot reach the cluster at %s: is it running (miructl playground starts one), and is --endpoints right? %w",
 		strings.Join(c.Endpoints, ", "), err))

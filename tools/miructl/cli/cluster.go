@@ -139,7 +139,7 @@ func (v clusterView) missing() string {
 	switch {
 	case v.Phase == admin.TakingOver:
 		return fmt.Sprintf("%d of %d have reported to this placement driver", v.StoresReported, v.StoresTotal)
-	case v.StoresTotal >= v.InitialStores:
+	case v.StoresTotal >= v.InitialStores, v.ShardsTotal > 0:
 		return ""
 	}
 	return fmt.Sprintf("waiting for %d more before the first shards are made", v.InitialStores-v.StoresTotal)

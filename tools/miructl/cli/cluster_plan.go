@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/tools/internal/login"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/rollout"
@@ -68,7 +69,7 @@ func (c *planChange) connect(a bundle.Access) rollout.Cluster {
 			Credentials: credentials.NewClientTLSFromCert(roots, ""), Dial: c.env.Dial, User: user.User, Secret: user.Secret,
 		})
 		if err != nil && !pdclient.Refused(err) {
-			err = exit.Unreachable(fmt.Errorf("cannot reach the placement drivers: is a majority of them running? %w", err))
+			err = exit.Unreachable(fmt.Errorf("cannot reach the placement drivers: is a majority of them running? %w\n%s", err, admin.WithoutDrivers))
 		}
 		if err != nil {
 			return err

@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"strings"
 	"sync/atomic"
@@ -30,6 +31,8 @@ type fakePD struct {
 	shards []*pdpb.ShardStatus
 	fails  error
 
+	// server, if set, is a fake that embeds this one, and answers in its place.
+	server    pdpb.PDServer
 	placement fakePlacement
 	// routers are known from the start.
 	routers []*pdpb.RouterReport
@@ -90,7 +93,7 @@ func (f *fakePD) start(t *testing.T) *fakePD {
 	}
 	f.addr = l.Addr().String()
 	server := grpc.NewServer()
-	pdpb.RegisterPDServer(server, f)
+	pdpb.RegisterPDServer(server, cmp.Or[pdpb.PDServer](f.server, f))
 	pdpb.RegisterDiscoveryServer(server, f)
 	pdpb.RegisterAccessServer(server, f)
 	pdpb.RegisterPlacementServer(server, &f.placement)

@@ -23,20 +23,32 @@ type recoverOptions struct {
 
 func newShardRecover(e *env) *cobra.Command {
 	var r recoverOptions
+	var all bool
 	cmd := &cobra.Command{
-		Use:   "recover ID [--dead STORE,...] [--commit]",
-		Short: "Force the recovery of a shard; may lose writes",
-		Long: `Force the recovery of a shard that is waiting for a lost store. That store may hold
-acknowledged writes that no other store has.
+		Use:   "recover {ID | --all} [--dead STORE,...] [--commit]",
+		Short: "Force the recovery of shards; may lose writes",
+		Long: `Force the recovery of shards that wait for lost stores. Those stores may hold
+acknowledged writes that no other store has. Start every store you can first: a shard
+that keeps a majority of its stores needs no command in the default mode.
 
-Without --commit, the command only shows the plan and what may be lost. With
---commit, it also asks for confirmation and starts the recovery.
+Without --commit, the command only shows what may be lost. With --commit, it also
+asks for confirmation and starts the recovery. --all covers every shard of the dead
+stores that has no leader, and waits until they serve. It is safe to run it again.
 
-The placement driver recovers a shard automatically if no write can be lost, so
-start every store you can first. A store that returns after a forced recovery
-discards the writes that only it had.`,
-		Args: cobra.ExactArgs(1),
+A store declared dead never rejoins. If it returns, it exits and changes nothing.
+Its directory may hold the only copy of the lost writes, so keep it, and read them
+with miructl kept backup --data-dir.
+
+Exit code 6: a shard cannot be recovered, and nothing was changed. Exit code 7: some
+shards were recovered, and others still have no leader.`,
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if all == (len(args) == 1) {
+				return exit.Misuse(errors.New("give either the ID of a shard or --all"))
+			}
+			if all {
+				return e.recoverAll(cmd, r)
+			}
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil || id == 0 {
 				return exit.Misuse(fmt.Errorf("%q is no shard id: miructl shard ls shows them", args[0]))
@@ -44,6 +56,7 @@ discards the writes that only it had.`,
 			return e.recoverShard(cmd, id, r)
 		},
 	}
+	cmd.Flags().BoolVar(&all, "all", false, "recover all shards without a leader; with --dead, those of the dead stores")
 	cmd.Flags().UintSliceVar(&r.dead, "dead", nil, "`stores` that will never return; they are banned permanently")
 	cmd.Flags().BoolVar(&r.commit, "commit", false, "run the recovery after confirmation")
 	cmd.Flags().StringVar(&r.confirm, "confirm", "", "confirmation `sentence`, for scripts (default prompt)")
@@ -135,7 +148,7 @@ func viewRecovery(said *pdpb.RecoverShardResponse, r recoverOptions) recoveryVie
 	return v
 }
 
-func listed(ids []uint) string {
+func listed[ID uint | uint64](ids []ID) string {
 	var words []string
 	for _, id := range ids {
 		words = append(words, fmt.Sprint(id))

@@ -157,12 +157,16 @@ func (v View) checkStopped(m bundle.Machine) error {
 }
 
 // checkRebuilt returns nil once the replicas of removed stores have been rebuilt elsewhere. Every shard must have the
-// configured number of voters, not counting voters on removed stores. Otherwise the error says how many shards still
-// lack a voter.
+// configured number of voters, not counting voters on removed stores. While further machines are lost, it must
+// have as many as the repair can give it. Otherwise the error says how many shards still lack a voter.
 func (v View) checkRebuilt() error {
 	exists := map[uint64]bool{}
 	for _, s := range v.Stores {
 		exists[s.Store.Id] = true
+	}
+	wanted := v.Status.ReplicasWanted
+	if stores := uint32(len(v.Stores)); stores < wanted {
+		wanted = stores - 1 + stores%2 // the repair stops at an odd number of voters
 	}
 	left := remaining{what: "shards whose replicas are being rebuilt"}
 	for _, shard := range v.Shards {
@@ -172,7 +176,7 @@ func (v View) checkRebuilt() error {
 				voters++
 			}
 		}
-		if voters < v.Status.ReplicasWanted {
+		if voters < wanted {
 			left.count++
 		}
 	}
