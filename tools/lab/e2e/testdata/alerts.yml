@@ -13,7 +13,9 @@ tests:
       - alertname: MiruvorBackupLate
         eval_time: 4m
         exp_alerts:
-          - exp_annotations: {summary: "a continuous backup has stopped writing deltas: run miructl cluster health"}
+          - exp_annotations:
+              summary: "a continuous backup has stopped writing deltas: run miructl cluster health"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/continuous-backup.md#run-it-as-a-service
       - {alertname: MiruvorBackupLate, eval_time: 8m}
 
   - name: a backup loses a file, and has a new base three minutes later
@@ -25,7 +27,9 @@ tests:
       - alertname: MiruvorBackupUnrestorable
         eval_time: 2m
         exp_alerts:
-          - exp_annotations: {summary: "a continuous backup cannot restore the present: run miructl cluster health"}
+          - exp_annotations:
+              summary: "a continuous backup cannot restore the present: run miructl cluster health"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/continuous-backup.md#when-files-are-lost
       - {alertname: MiruvorBackupUnrestorable, eval_time: 4m}
 
   - name: a switch is cancelled at once, and another is abandoned
@@ -37,7 +41,9 @@ tests:
       - alertname: MiruvorReadOnly
         eval_time: 4m
         exp_alerts:
-          - exp_annotations: {summary: "the cluster is read-only and refuses all writes: run miructl cluster health"}
+          - exp_annotations:
+              summary: "the cluster is read-only and refuses all writes: run miructl cluster health"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/standby.md#switch-without-a-loss
 
   - name: a standby is late, catches up, and stops
     interval: 1m
@@ -50,7 +56,9 @@ tests:
       - alertname: MiruvorStandbyBehind
         eval_time: 3m
         exp_alerts: &behind
-          - exp_annotations: {summary: "the standby has stopped applying deltas: run miructl cluster health"}
+          - exp_annotations:
+              summary: "the standby has stopped applying deltas: run miructl cluster health"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/standby.md#run-it-as-a-service
       - {alertname: MiruvorStandbyBehind, eval_time: 4m}
       - {alertname: MiruvorStandbyBehind, eval_time: 6m, exp_alerts: *behind}
 
@@ -70,10 +78,13 @@ tests:
         exp_alerts:
           - exp_annotations:
               summary: "a continuous backup has not completed its first base, so its deltas cannot be restored: run miructl cluster health"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/continuous-backup.md#run-it-as-a-service
       - alertname: MiruvorStandbyNotSeeded
         eval_time: 6h
         exp_alerts:
-          - exp_annotations: {summary: "the standby has not loaded its first state: read the log of miructl standby follow"}
+          - exp_annotations:
+              summary: "the standby has not loaded its first state: read the log of miructl standby follow"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/standby.md#run-it-as-a-service
 
   - name: a replica differs, so its shard is not found good any more
     interval: 1m
@@ -87,12 +98,16 @@ tests:
       - alertname: MiruvorReplicasDiffer
         eval_time: 1m
         exp_alerts:
-          - exp_annotations: {summary: "the replicas of a shard hold different data: run miructl cluster health"}
+          - exp_annotations:
+              summary: "the replicas of a shard hold different data: run miructl cluster health"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/verify.md#a-replica-differs
       - {alertname: MiruvorVerificationLate, eval_time: 85m}
       - alertname: MiruvorVerificationLate
         eval_time: 95m
         exp_alerts:
-          - exp_annotations: {summary: "the replicas of a shard have not been found good for three times verify.interval: run miructl cluster verify"}
+          - exp_annotations:
+              summary: "the replicas of a shard have not been found good for three times verify.interval: run miructl cluster verify"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/verify.md#pace
 
   - name: a store keeps a copy until it is discarded
     interval: 1m
@@ -102,7 +117,9 @@ tests:
       - alertname: MiruvorCopyKept
         eval_time: 1m
         exp_alerts:
-          - exp_annotations: {summary: "a store keeps a copy that may hold writes which the cluster lacks: run miructl kept ls"}
+          - exp_annotations:
+              summary: "a store keeps a copy that may hold writes which the cluster lacks: run miructl kept ls"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/kept-copies.md
       - {alertname: MiruvorCopyKept, eval_time: 2m}
 
   - name: requests time out briefly, and then for a minute
@@ -115,7 +132,9 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: {instance: a}
-            exp_annotations: {summary: "the requests of a keep timing out: run miructl cluster health"}
+            exp_annotations:
+              summary: "the requests of a keep timing out: run miructl cluster health"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/troubleshooting.md#requests-time-out
       - {alertname: MiruvorRequestsTimeOut, eval_time: 4m}
 
   - name: two routers refuse a command at a limit, and then no more
@@ -129,7 +148,9 @@ tests:
         eval_time: 1m
         exp_alerts:
           - exp_labels: {keyspace: shop, command: set, limit: value}
-            exp_annotations: {summary: "set is refused at the value limit in shop: run miructl cluster health"}
+            exp_annotations:
+              summary: "set is refused at the value limit in shop: run miructl cluster health"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/troubleshooting.md#commands-are-refused-at-a-limit
       - {alertname: MiruvorCommandsRefused, eval_time: 2m}
 
   - name: etcd's calls fail on one router, while another ends streams and refuses compacted revisions
@@ -144,7 +165,9 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {instance: a}
-            exp_annotations: {summary: "10% of the calls of etcd's API fail on a: run miructl cluster health and miructl top"}
+            exp_annotations:
+              summary: "10% of the calls of etcd's API fail on a: run miructl cluster health and miructl top"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/monitoring.md#etcds
       - {alertname: MiruvorEtcdCallsFail, eval_time: 20m}
 
   - name: a router rejects etcd's clients for a while
@@ -156,7 +179,9 @@ tests:
         eval_time: 4m
         exp_alerts:
           - exp_labels: {instance: a}
-            exp_annotations: {summary: "a rejects connections of etcd's clients: add routers, or raise --etcd-max-clients or --memory"}
+            exp_annotations:
+              summary: "a rejects connections of etcd's clients: add routers, or raise --etcd-max-clients or --memory"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/monitoring.md#etcds
       - {alertname: MiruvorEtcdClientsTurnedAway, eval_time: 8m}
 
   - name: an etcd nears its quota beside a full cache
@@ -172,5 +197,7 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {name: k8s}
-            exp_annotations: {summary: "the etcd in namespace k8s uses 90% of its storage quota: raise that, or shorten its history"}
+            exp_annotations:
+              summary: "the etcd in namespace k8s uses 90% of its storage quota: raise that, or shorten its history"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/quotas.md#etcds
       - {alertname: MiruvorEtcdNearQuota, eval_time: 13m}
