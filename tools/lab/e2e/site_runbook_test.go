@@ -117,6 +117,14 @@ func (r *runbook) finish() {
 	}
 }
 
+// until follows the steps before the first one whose command begins with the prefix.
+func (r *runbook) until(prefix string) {
+	r.site.t.Helper()
+	for len(r.steps) == 0 || !strings.HasPrefix(r.steps[0].command, prefix) {
+		r.next("")
+	}
+}
+
 // next follows the next step, whose command must begin with the prefix. It returns the output and the exit code.
 func (r *runbook) next(prefix string) (output string, code int) {
 	t := r.site.t

@@ -81,11 +81,20 @@ func (s *site) boot(machine int) {
 	s.await(machine, "systemctl start $(ls /etc/systemd/enabled)")
 }
 
-// powerOff ends all processes of a machine, and empties its /dev/shm. Its peers see no connection close. Unlike a
-// power failure, it loses no unsynced write.
-func (s *site) powerOff(machine int) {
+// powerOff ends all processes of some machines, and empties their /dev/shm. Their peers see no connection close. Unlike
+// a power failure, it loses no unsynced write.
+func (s *site) powerOff(machines ...int) {
 	s.t.Helper()
-	s.on(machine, "ip link delete eth0")
+	for _, machine := range machines {
+		s.on(machine, "ip link delete eth0")
+	}
+	for _, machine := range machines {
+		s.endProcesses(machine)
+	}
+}
+
+func (s *site) endProcesses(machine int) {
+	s.t.Helper()
 	pidFile := filepath.Join(s.dir, addressOf(machine), "pid")
 	holder, _ := os.ReadFile(pidFile)
 	network, err := os.Readlink("/proc/" + strings.TrimSpace(string(holder)) + "/ns/net")
