@@ -204,12 +204,16 @@ func (c *coordinator) dropHosts(ctx context.Context, sh *cluster.ShardInfo, f pe
 	gone = true
 	for _, s := range leavers {
 		var obstacle error
-		c.withView(func(v *cluster.View) { obstacle = v.MayLeave(sh.ID, s, f.fence) })
+		var confIndex uint64
+		c.withView(func(v *cluster.View) { obstacle, confIndex = v.MayLeave(sh.ID, s, f.fence), v.LeadersConfIndex(sh.ID) })
 		if obstacle != nil {
 			gone = false
 			continue
 		}
-		if err := c.changeHosts(ctx, sh.ID, s, c.metaTerm.DropStore); err != nil {
+		drop := func(ctx context.Context, record meta.Shard, store ident.StoreID) (meta.Shard, error) {
+			return c.metaTerm.DropStore(ctx, record, store, confIndex)
+		}
+		if err := c.changeHosts(ctx, sh.ID, s, drop); err != nil {
 			return false, err
 		}
 		c.log.Info("a store has left a shard", "shard", sh.ID, "store", s)

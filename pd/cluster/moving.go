@@ -133,6 +133,15 @@ func (v *View) MayLeave(id ident.ShardID, leaving ident.StoreID, fence *metapb.F
 	return MayLeave(sh.record, leaving, fence, sh.leaderView.leader.Store(), reports)
 }
 
+// LeadersConfIndex returns the index of the configuration that [View.MayLeave] checks, or zero if no leader reports.
+func (v *View) LeadersConfIndex(id ident.ShardID) uint64 {
+	sh := v.shards[id]
+	if sh == nil {
+		return 0
+	}
+	return v.reportsOf(id)(sh.leaderView.leader.Store()).GetConfIndex()
+}
+
 func (v *View) reportsOf(id ident.ShardID) Reports {
 	return func(store ident.StoreID) *pdpb.ReplicaReport {
 		if s := v.stores[store]; s != nil && s.hasFullReport {

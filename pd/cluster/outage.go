@@ -119,7 +119,7 @@ func (sh *shard) reformed(f *metapb.Formation) *metapb.Shard {
 	next := sh.retired()
 	next.Generation = f.Generation
 	next.Formation = f
-	next.Stores = nil
+	next.Stores, next.LeftAt = nil, 0
 	for _, m := range f.Members {
 		next.Stores = append(next.Stores, m.Store)
 	}

@@ -28,18 +28,33 @@ func (sh *shard) majorityBase(intact []sealReport) (base sealReport, found bool)
 	if base.Sealed.MajoritySync != metapb.MajoritySync_MAJORITY_SYNC_ON {
 		return sealReport{}, false
 	}
-	// The voters of an earlier generation may have left the store set since.
-	if base.generation() != sh.record.Generation {
+	// Stores that have left the set may have synced entries beyond a base that is older than their departure.
+	if base.generation() != sh.record.Generation || base.Applied < sh.record.LeftAt {
 		return sealReport{}, false
 	}
-	unaccounted := len(sh.record.Stores) - len(intact)
-	return base, 2*unaccounted < len(votersOf(base.Peers))
+	return base, 2*sh.unaccounted(intact) < len(votersOf(base.Peers))
 }
 
-// intact returns the reports of the stores that have lost nothing they had synced. That includes an empty replica: it
-// has had no data in this generation, or gave it up when a majority of the voters had synced it (R74).
+// intact returns the reports of the stores whose disks have lost nothing that they had synced.
 func (sh *shard) intact(sealed []sealReport) []sealReport {
 	return slices.DeleteFunc(slices.Clone(sealed), func(t sealReport) bool { return sh.lossOf(t, sealed) != "" })
+}
+
+// unaccounted counts the stores of the set that may have synced entries which no intact store reports.
+//
+// An empty replica usually awaits its first snapshot, but it may have given up its data to make room (R74). At least
+// two other stores had synced that data then, so it matters only if two are missing.
+func (sh *shard) unaccounted(intact []sealReport) int {
+	n := len(sh.record.Stores) - len(intact)
+	if n < 2 {
+		return n
+	}
+	for _, t := range intact {
+		if t.Applied == 0 {
+			n++
+		}
+	}
+	return n
 }
 
 // chooseByMajority plans a generation that starts from a [shard.majorityBase].

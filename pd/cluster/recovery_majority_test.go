@@ -84,6 +84,7 @@ func TestWhatCountsTowardsTheMajorityOfARecovery(t *testing.T) {
 		"three of four":                 {4, list(settled(2, 7, four), settled(3, 6, four), settled(4, 6, four)), 7, ""},
 		"two of four":                   {4, list(settled(2, 7, four), settled(3, 6, four)), 0, "only 2 of its 4"},
 		"three of five":                 {5, list(settled(2, 7, five), settled(3, 6, five), settled(5, 8, five)), 8, ""},
+		"two of five, and an empty one": {5, list(settled(2, 7, five), settled(3, 6, five), settled(5, 0, withoutData)), 0, "being moved"},
 		"two of five":                   {5, list(settled(2, 7, five), settled(3, 6, five)), 0, "only 2 of its 5"},
 
 		"a suspect disk is never the base":  {3, list(settled(1, 9, suspect), settled(2, 7), settled(3, 6)), 7, ""},
@@ -121,6 +122,20 @@ func TestAMajorityOfAnEarlierGenerationIsNotEnough(t *testing.T) {
 	}
 	w.pass(time.Minute)
 	w.wantsPart(w.choose(w.shards[1], w.now).why, "had not begun generation 2")
+}
+
+// The shard has shrunk to store 1. Store 3 has left the set, and store 2 has never heard of its own removal.
+func TestABaseFromBeforeAStoreLeftTheSetIsNotEnough(t *testing.T) {
+	w := sealedAmong(t, 2, settled(2, 7))
+	record := proto.CloneOf(w.shards[1].record)
+	record.LeftAt = 11
+	w.ApplyShard(record, w.now)
+	w.pass(time.Minute)
+	w.wantsPart(w.choose(w.shards[1], w.now).why, "store 1 has not reported, and recovery must wait")
+
+	w.report(1, false, settled(1, 12, withRoles("v")))
+	next := w.resolveOnce()
+	w.wants([]uint64{next.Formation.BaseIndex, next.LeftAt}, []uint64{12, 0})
 }
 
 func TestTheWaitForALateStore(t *testing.T) {

@@ -21,24 +21,25 @@ func (t *Term) AddStore(ctx context.Context, s Shard, store ident.StoreID) (Shar
 	case len(s.Stores) >= maxShardStores:
 		return s, fmt.Errorf("shard %d may have voters on %d stores already: drop those that it has left first", s.Id, len(s.Stores))
 	}
-	return t.setStores(ctx, s, append(slices.Clone(s.Stores), uint64(store)))
+	return t.setStores(ctx, s, append(slices.Clone(s.Stores), uint64(store)), s.LeftAt)
 }
 
-// DropStore removes a store from a shard's record. The caller must first check cluster.MayLeave. The store may delete
-// its copy of the shard only after DropStore has succeeded. DropStore is idempotent.
-func (t *Term) DropStore(ctx context.Context, s Shard, store ident.StoreID) (Shard, error) {
+// DropStore removes a store from a shard's record. The caller must first check cluster.MayLeave, and pass the index of
+// the configuration that it has checked. The store may delete its copy of the shard only after DropStore has
+// succeeded. DropStore is idempotent.
+func (t *Term) DropStore(ctx context.Context, s Shard, store ident.StoreID, confIndex uint64) (Shard, error) {
 	i := slices.Index(s.Stores, uint64(store))
 	if i < 0 {
 		return s, nil
 	}
 	invariant.True(len(s.Stores) > 1, "store %v is the only one of shard %d", store, s.Id)
-	return t.setStores(ctx, s, slices.Delete(slices.Clone(s.Stores), i, i+1))
+	return t.setStores(ctx, s, slices.Delete(slices.Clone(s.Stores), i, i+1), max(s.LeftAt, confIndex))
 }
 
-func (t *Term) setStores(ctx context.Context, s Shard, stores []uint64) (Shard, error) {
+func (t *Term) setStores(ctx context.Context, s Shard, stores []uint64, leftAt uint64) (Shard, error) {
 	invariant.True(s.Generation > 0, "the stores of shard %d change before it is formed", s.Id)
 	next := proto.CloneOf(s.Shard)
-	next.Stores = stores
+	next.Stores, next.LeftAt = stores, leftAt
 	record, err := encode(next)
 	if err != nil {
 		return s, err

@@ -50,13 +50,18 @@ func TestStoresJoinAndLeaveAShard(t *testing.T) {
 	wants(added, err, 1, 2, 3, 4)
 	again, err := term.AddStore(t.Context(), added, 4)
 	wants(again, err, 1, 2, 3, 4)
-	dropped, err := term.DropStore(t.Context(), added, 2)
+	dropped, err := term.DropStore(t.Context(), added, 2, 17)
 	wants(dropped, err, 1, 3, 4)
-	again, err = term.DropStore(t.Context(), dropped, 2)
+	again, err = term.DropStore(t.Context(), dropped, 2, 17)
 	wants(again, err, 1, 3, 4)
+	again, err = term.AddStore(t.Context(), again, 2)
+	wants(again, err, 1, 3, 4, 2)
+	if again.LeftAt != 17 {
+		t.Errorf("the record says that the last store left at %d", again.LeftAt)
+	}
 
 	// A plan based on an older record fails.
-	if _, err := term.DropStore(t.Context(), added, 1); !errors.Is(err, ErrConflict) {
+	if _, err := term.DropStore(t.Context(), added, 1, 17); !errors.Is(err, ErrConflict) {
 		t.Errorf("dropped a store from a record that has changed: %v", err)
 	}
 	if _, err := term.AddStore(t.Context(), before, 5); !errors.Is(err, ErrConflict) {

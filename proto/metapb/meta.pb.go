@@ -1583,6 +1583,9 @@ type Shard struct {
 	Split *Split `protobuf:"bytes,9,opt,name=split,proto3" json:"split,omitempty"`
 	// The recent losses of earlier formations, oldest first.
 	EarlierLosses []*Loss `protobuf:"bytes,75,rep,name=earlier_losses,json=earlierLosses,proto3" json:"earlier_losses,omitempty"`
+	// The index of the configuration that all voters had synced when a store last left stores; zero
+	// if none has left in this generation. The stores that have left have no entry beyond it.
+	LeftAt        uint64 `protobuf:"varint,76,opt,name=left_at,json=leftAt,proto3" json:"left_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1685,6 +1688,13 @@ func (x *Shard) GetEarlierLosses() []*Loss {
 		return x.EarlierLosses
 	}
 	return nil
+}
+
+func (x *Shard) GetLeftAt() uint64 {
+	if x != nil {
+		return x.LeftAt
+	}
+	return 0
 }
 
 // Loss is a recovery that may have lost acknowledged writes. Its fields are those of the Formation.
@@ -2399,7 +2409,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\brecovery\x18\x03 \x01(\v2\x19.miruvor.meta.v1.RecoveryR\brecovery\"+\n" +
 	"\bRecovery\x12\x1f\n" +
 	"\vdead_stores\x18\x01 \x03(\x04R\n" +
-	"deadStores\"\x84\x03\n" +
+	"deadStores\"\x9d\x03\n" +
 	"\x05Shard\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x18\n" +
@@ -2412,7 +2422,8 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x04seal\x18\a \x01(\v2\x15.miruvor.meta.v1.SealR\x04seal\x12\x16\n" +
 	"\x06parent\x18\b \x01(\x04R\x06parent\x12,\n" +
 	"\x05split\x18\t \x01(\v2\x16.miruvor.meta.v1.SplitR\x05split\x12<\n" +
-	"\x0eearlier_losses\x18K \x03(\v2\x15.miruvor.meta.v1.LossR\rearlierLosses\"n\n" +
+	"\x0eearlier_losses\x18K \x03(\v2\x15.miruvor.meta.v1.LossR\rearlierLosses\x12\x17\n" +
+	"\aleft_at\x18L \x01(\x04R\x06leftAt\"n\n" +
 	"\x04Loss\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +

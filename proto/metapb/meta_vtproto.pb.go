@@ -971,6 +971,13 @@ func (m *Shard) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LeftAt != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LeftAt))
+		i--
+		dAtA[i] = 0x4
+		i--
+		dAtA[i] = 0xe0
+	}
 	if len(m.EarlierLosses) > 0 {
 		for iNdEx := len(m.EarlierLosses) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.EarlierLosses[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -1969,6 +1976,9 @@ func (m *Shard) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.LeftAt != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.LeftAt))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5160,6 +5170,25 @@ func (m *Shard) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 76:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LeftAt", wireType)
+			}
+			m.LeftAt = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LeftAt |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

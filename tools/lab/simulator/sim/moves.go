@@ -51,6 +51,9 @@ func (d *driver) writeStores(id ident.ShardID, stores []uint64) bool {
 		return false
 	}
 	next := proto.CloneOf(d.known[id-1].Shard)
+	if len(stores) < len(next.Stores) {
+		next.LeftAt = max(next.LeftAt, d.view.LeadersConfIndex(id))
+	}
 	next.Stores = stores
 	return d.write(next)
 }
