@@ -192,7 +192,7 @@ func (r *Replica) transmit(m raftmsg.Message, out *Outbox) {
 	if !r.commitIsUrgent() && r.commitUpdates.hold(message) {
 		return
 	}
-	r.leaderSyncs.send(&message.Message, r.durable)
+	r.syncLag.announce(&message.Message)
 	r.replicated.send(&message.Message)
 	r.syncLag.send(&message.Message)
 	r.syncLag.noteSent(&message.Message)

@@ -105,20 +105,22 @@ func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
 	switch {
 	case base == nil:
 		return keep("it is of generation %d, and the shard's record does not say where that ended", written)
+	case !continuesCopy(base) && c.Settles && c.Acknowledged <= base.Index && f.NewestLoss() <= c.Generation:
+		// The copy's generation ended before a majority had synced any of its entries, so it acknowledged nothing.
+		return Verdict{Covered: true}
 	case !continuesCopy(base):
 		return keep("it has writes of generation %d, and generation %d began without them", written, base.Generation)
 	case c.Index < base.Index && c.Term <= base.Term, c.Index == base.Index && c.Term == base.Term:
 		return Verdict{Covered: true}
 	case c.Index <= base.Index:
 		return keep("it belongs to another branch of the shard's history")
-	case !base.Lossy && c.Term == base.Term && c.Acknowledged <= base.Index:
-		// In this case the copy has entries beyond the next generation's base. Deleting it is safe nonetheless,
-		// because those entries were never acknowledged to a client. The copy belonged to a follower that applied
-		// them before its leader did.
+	case !base.Lossy && c.Acknowledged <= base.Index && (c.Term == base.Term || (c.Settles && c.Term > base.Term)):
+		// The copy has entries beyond the base, but they were never acknowledged: the recovery has proven that the base
+		// holds every acknowledged write (R22). Only stores whose disks were rolled back can deceive a recovery, and
+		// c.Acknowledged guards against that (R64).
 		//
-		// A leader acknowledges only writes that it has applied, and the leader took part in the recovery (R22). So
-		// the base includes every acknowledged write, unless the leader's disk was rolled back. The check of
-		// c.Acknowledged guards against such a rollback (R64).
+		// If leaders wait for a majority's syncs, a recovery may miss whole terms. Otherwise it needs the last leader, so
+		// a later term is a sign of such a rollback.
 		return Verdict{Covered: true}
 	}
 	return keep("it has applied up to %d, and generation %d began with only %d", c.Index, base.Generation, base.Index)

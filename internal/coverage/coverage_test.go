@@ -22,6 +22,11 @@ func state(generation uint32, index, term, acknowledged uint64) *metapb.CopyStat
 	return &metapb.CopyState{Generation: generation, Index: index, Term: term, Acknowledged: acknowledged}
 }
 
+func settling(c *metapb.CopyState) *metapb.CopyState {
+	c.Settles = true
+	return c
+}
+
 func TestOnlyAProvenCopyIsCovered(t *testing.T) {
 	first, second := term(1, 5), term(2, 1)
 	at50, at80 := &metapb.Formation{BaseIndex: 50, BaseTerm: first}, &metapb.Formation{BaseIndex: 80, BaseTerm: second}
@@ -44,6 +49,13 @@ func TestOnlyAProvenCopyIsCovered(t *testing.T) {
 		"ahead by unacknowledged entries":   {state(1, 53, first, 50), once, ""},
 		"ahead by an acknowledged entry":    {state(1, 53, first, 51), once, "began with only 50"},
 		"ahead in a later term":             {state(1, 53, first+1, 50), once, "began with only 50"},
+		"unsettled in a later term":         {settling(state(1, 53, first+1, 50)), once, ""},
+		"settled in a later term":           {settling(state(1, 53, first+1, 51)), once, "began with only 50"},
+		"unsettled in an earlier term":      {settling(state(1, 53, first-1, 0)), once, "began with only 50"},
+		"unsettled, but it was forced":      {settling(state(1, 41, first, 0)), recovered(forcedAt40), "began with only 40"},
+		"its generation settled nothing":    {settling(state(2, 53, second, 50)), recovered(at50, at50), ""},
+		"its generation was forgotten":      {settling(state(2, 53, second, 51)), recovered(at50, at50), "began without them"},
+		"its generation was given up":       {settling(state(2, 51, second, 0)), skipped, "began without them"},
 		"ahead of a forced recovery":        {state(1, 41, first, 0), recovered(forcedAt40), "began with only 40"},
 		"behind a forced recovery":          {state(1, 39, first, 39), recovered(forcedAt40), ""},
 		"another term at the base":          {state(1, 50, first-1, 0), once, "another branch"},

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -83,22 +84,25 @@ func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 	if conf.End != nil { // If the shard has split, use the position of the split. Later entries have no effect.
 		c.Ended, last = true, conf.End.At
 	}
-	acknowledged, err := l.acknowledgedIndex(row, &state)
+	// A sole voter sends no heartbeats, so its store records nothing.
+	settles := state.MajoritySync != command.MajorityOff && len(conf.Voters) > 1
+	acknowledged, err := l.acknowledgedIndex(row, &state, settles)
 	c.State = &metapb.CopyState{
 		Shard: row.Shard.Id, Generation: state.Generation, Index: last.Index, Term: last.Term,
 		Acknowledged: min(acknowledged, last.Index), Base: row.Shard.Formation.BaseOf(state.Generation), Empty: state.Sequence == 0,
+		Settles: settles,
 	}
 	return c, err
 }
 
-// acknowledgedIndex returns the log index up to which writes may have been acknowledged to clients (R64). A leader
-// uses its applied index. A follower uses the last synced index that the leader has sent it.
-//
-// Below the floor, the leaders may have sent none. A follower then also uses its applied index, which errs toward
-// keeping the copy.
-func (l *Records) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uint64, error) {
+// acknowledgedIndex returns the log index up to which writes may have been acknowledged to clients (R64). Normally
+// that is the last index which heartbeats have announced. In two cases it is the applied index, which errs toward
+// keeping the copy:
+//   - The store has led, and answered without waiting for a majority's syncs.
+//   - The shard is below the floor, where leaders may have announced nothing.
+func (l *Records) acknowledgedIndex(row *localpb.Replica, state *fsm.State, settles bool) (uint64, error) {
 	followed := state.LastLeader.Term == state.Applied.Term && state.LastLeader.Leader.Store() != ident.PeerID(row.Peer).Store()
-	if !followed || state.Level < level.Oldest {
+	if (!followed && !settles) || state.Level < level.Oldest {
 		return state.Applied.Index, nil
 	}
 	record := &localpb.Acknowledged{}

@@ -144,8 +144,7 @@ func (l *Records) Suspensions() (map[ident.ShardID]*localpb.Suspension, error) {
 	return byShard[localpb.Suspension](l, suspensionPrefix)
 }
 
-// PutAcknowledged records the log index up to which a shard's leader has synced to disk. The leader may have
-// acknowledged the writes up to this index to clients (R64).
+// PutAcknowledged records the log index up to which a shard's leaders may have answered clients (R64).
 func PutAcknowledged(b engine.Batch, shard ident.ShardID, a *localpb.Acknowledged) {
 	a.Format = Format
 	put(b, numberedKey(acknowledgedPrefix, uint64(shard)), a)

@@ -10,24 +10,22 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A leader tells its followers up to which log index it has synced. workerAcknowledgements saves that index for each
-// follower of one worker (R64).
+// A leader's heartbeats announce up to which log index clients may have been answered. workerAcknowledgements saves
+// that index for each replica of one worker, the leaders included (R64).
 //
-// The index matters if the follower misses a recovery, and holds entries that the new generation lacks. The store
-// must then decide whether it may delete the follower's data:
+// The index matters if the replica misses a recovery, and holds entries that the new generation lacks:
 //
-//   - Entries up to the index were synced by the old leader, so they may be acknowledged writes. The data must be
-//     kept.
-//   - Later entries were probably never synced by the old leader, and so never acknowledged to a client.
+//   - Entries up to the index may be acknowledged writes, so the store must keep the copy.
+//   - Later entries were not acknowledged, unless that happened in the replica's last second.
 type workerAcknowledgements struct {
 	feature
 	unrecorded map[ident.ShardID]*localpb.Acknowledged
 }
 
-// note checks whether the leader has announced a higher synced log index to this follower. If so, a later tick saves
-// that index to disk. The worker calls this method after each message that the replica has accepted.
+// note checks whether the announced index has risen. If so, a later tick saves it. The worker calls note after each
+// message that the replica has accepted, which on a leader includes the responses to its heartbeats.
 func (wa *workerAcknowledgements) note(h *replicaHandle) {
-	index, risen := h.raft.SyncLag().TakeLeaderSynced()
+	index, risen := h.raft.SyncLag().TakeAcknowledged()
 	if !risen {
 		return
 	}
@@ -37,8 +35,7 @@ func (wa *workerAcknowledgements) note(h *replicaHandle) {
 	wa.unrecorded[h.shard] = &localpb.Acknowledged{Generation: h.raft.Identity().Generation, Index: index}
 }
 
-// tick periodically saves, for each shard, the log index that the leader has announced as synced. All changed indexes
-// are written in one batch, which the engine's next sync makes durable.
+// tick periodically writes all changed indexes in one batch, which the engine's next sync makes durable.
 func (wa *workerAcknowledgements) tick() {
 	if len(wa.unrecorded) == 0 || wa.worker.ticks%acknowledgedEveryTicks != 0 {
 		return

@@ -9,13 +9,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -30,10 +34,13 @@ func (c *cluster) copyOn(id ident.StoreID) *metapb.CopyState {
 
 // aheadOfARecovery acknowledges the key "late", and then puts two stores back to a state without it.
 // It returns the third store, and the generation that the two begin without any sign of a loss.
-func aheadOfARecovery(t *testing.T, intactLed bool) (c *cluster, intact ident.StoreID, promised *metapb.Shard) {
+func aheadOfARecovery(t *testing.T, intactLed bool, at level.Level) (c *cluster, intact ident.StoreID, promised *metapb.Shard) {
 	c = newClusterWith(t, 1, func(c *cluster) {
-		c.config = func(config *Config) { config.Sync = SyncAlways }
+		c.level, c.config = at, func(config *Config) { config.Sync = SyncAlways }
 	})
+	if at >= level.MajoritySync {
+		c.awaitMajoritySync(command.MajorityOn)
+	}
 	c.write(5)
 	c.expectEqualSpaces()
 	if intact = c.leader(); !intactLed {
@@ -73,10 +80,13 @@ func (c *cluster) expectKept(id ident.StoreID, key string) string {
 }
 
 func TestACopyAheadOfARecoveryIsKeptUntilItIsDiscarded(t *testing.T) {
-	for _, led := range []bool{false, true} {
-		t.Run(fmt.Sprint("led=", led), func(t *testing.T) {
+	for _, each := range []struct {
+		led   bool
+		level level.Level
+	}{{false, level.Oldest}, {true, level.Oldest}, {false, level.MajoritySync}, {true, level.MajoritySync}} {
+		t.Run(fmt.Sprintf("%+v", each), func(t *testing.T) {
 			waittest.InVirtualTime(t, func(t *testing.T) {
-				c, intact, promised := aheadOfARecovery(t, led)
+				c, intact, promised := aheadOfARecovery(t, each.led, each.level)
 				c.recoverShard(promised)
 				c.expect(5)
 				if c.ask(1, getCall("late")).GetGet().GetFound() {
@@ -95,12 +105,71 @@ func TestACopyAheadOfARecoveryIsKeptUntilItIsDiscarded(t *testing.T) {
 	}
 }
 
+// stalledCommits also stalls the syncs that a leader asks for.
+type stalledCommits struct{ stalledSyncs }
+
+func (e *stalledCommits) Commit(b engine.Batch, synced bool) error {
+	if synced && e.stalled.Load() {
+		<-e.resumed
+	}
+	return e.Engine.Commit(b, synced)
+}
+
+// The leader has synced a write that no follower has, and so has not acknowledged it.
+func TestALeaderThatMissesARecoveryKeepsNoUnsettledWrite(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		var disks [4]stalledCommits
+		resumed := make(chan struct{})
+		resume := sync.OnceFunc(func() { close(resumed) })
+		defer resume()
+		c := newClusterWith(t, 1, func(c *cluster) {
+			c.level = level.MajoritySync
+			c.config = func(s *Config) {
+				s.Sync = SyncAlways
+				if d := &disks[s.Store]; d.Engine == nil {
+					d.Engine, d.resumed = s.Engine, resumed
+					s.Engine = d
+				}
+			}
+		})
+		c.awaitMajoritySync(command.MajorityOn)
+		c.write(5)
+		c.awaitAllQuiesced()
+		leader := c.leader()
+		followers := []ident.StoreID{leader%3 + 1, (leader+1)%3 + 1}
+		synced := []*mem.Engine{c.parts[followers[0]].engine.Copy(), c.parts[followers[1]].engine.Copy()}
+		settled := c.copyOn(leader).Index
+		for _, id := range followers {
+			disks[id].stalled.Store(true)
+		}
+		var client sync.WaitGroup
+		defer client.Wait()
+		client.Go(func() { c.call(leader, 1, putCall("late", "v")) })
+		c.eventually("the leader has synced the write", func() bool { return c.report(leader).Durable > settled })
+		time.Sleep(200 * time.Millisecond) // ten chances to record too much, in virtual time
+		c.seal(1, 1, leader)
+		resume()
+		for i, id := range followers { // The power fails.
+			c.stop(id)
+			c.isolate(id)
+			c.start(id, synced[i])
+			c.seal(1, 1, id)
+		}
+		c.isolate(0)
+		c.recoverShard(c.formation(2, 1, c.seal(1, 1, followers...), leader))
+		c.expect(5)
+		if kept := c.stores[leader].Kept.List(); len(kept) > 0 || c.ask(1, getCall("late")).GetGet().GetFound() {
+			t.Errorf("the write has survived, or the former leader keeps %v", kept)
+		}
+	})
+}
+
 // The process dies right after the batch that removes the replica.
 func TestACopyAheadSurvivesItsRemovalAndACrash(t *testing.T) {
 	for _, step := range []string{"create", "discard"} {
 		t.Run(step, func(t *testing.T) {
 			waittest.InVirtualTime(t, func(t *testing.T) {
-				c, intact, promised := aheadOfARecovery(t, false)
+				c, intact, promised := aheadOfARecovery(t, false, level.Oldest)
 				c.restart(intact) // no other write is pending afterwards
 				instr := &pdpb.Order{Shard: promised, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}}
 				if step == "discard" {

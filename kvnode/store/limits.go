@@ -195,9 +195,8 @@ const (
 	statusTicks = 4
 	// idleSizeAgeMs is how long reports reuse the [sizeEstimate] of a quiesced replica.
 	idleSizeAgeMs = 10_000
-	// A leader tells its followers up to which log index it has synced (R64). acknowledgedEveryTicks is the interval
-	// at which followers save that index. A shorter interval would gain little: under load, only every fifth
-	// heartbeat brings a new index.
+	// acknowledgedEveryTicks is the interval at which replicas save the index that heartbeats announce (R64). A shorter
+	// interval would gain little: under load, only every fifth heartbeat brings a new index.
 	acknowledgedEveryTicks = 4
 )
 

@@ -1008,7 +1008,7 @@ func (x *Kept) GetBytes() uint64 {
 	return 0
 }
 
-// Acknowledged is the highest index of a generation that a leader has reported as synced.
+// Acknowledged is the highest index of a generation up to which a leader may have answered clients.
 type Acknowledged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`

@@ -1354,15 +1354,17 @@ type CopyState struct {
 	// The position of its last applied entry.
 	Index uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	Term  uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
-	// How far clients may have been answered, as far as its store knows: the index that its leader
-	// said it had synced. It equals index if the store led, or if its leaders did not say.
+	// How far clients may have been answered, as far as its store knows: the index that heartbeats have
+	// announced. It equals index if they announced none, or if the store led and settles is unset.
 	Acknowledged uint64 `protobuf:"varint,5,opt,name=acknowledged,proto3" json:"acknowledged,omitempty"`
 	// Where its generation began; unset if its store does not know.
 	Base *Base `protobuf:"bytes,6,opt,name=base,proto3" json:"base,omitempty"`
 	// No key was ever written to it.
 	Empty bool `protobuf:"varint,7,opt,name=empty,proto3" json:"empty,omitempty"`
 	// Its position is unknown.
-	Unreadable    bool `protobuf:"varint,8,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
+	Unreadable bool `protobuf:"varint,8,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
+	// Its leaders answered only when a majority of several voters had synced.
+	Settles       bool `protobuf:"varint,9,opt,name=settles,proto3" json:"settles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1449,6 +1451,13 @@ func (x *CopyState) GetEmpty() bool {
 func (x *CopyState) GetUnreadable() bool {
 	if x != nil {
 		return x.Unreadable
+	}
+	return false
+}
+
+func (x *CopyState) GetSettles() bool {
+	if x != nil {
+		return x.Settles
 	}
 	return false
 }
@@ -2389,7 +2398,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x13\n" +
 	"\x05at_ms\x18\x04 \x01(\x04R\x04atMs\x12\x14\n" +
-	"\x05lossy\x18\x05 \x01(\bR\x05lossy\"\xf0\x01\n" +
+	"\x05lossy\x18\x05 \x01(\bR\x05lossy\"\x8a\x02\n" +
 	"\tCopyState\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -2402,7 +2411,8 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x05empty\x18\a \x01(\bR\x05empty\x12\x1e\n" +
 	"\n" +
 	"unreadable\x18\b \x01(\bR\n" +
-	"unreadable\"\x89\x01\n" +
+	"unreadable\x12\x18\n" +
+	"\asettles\x18\t \x01(\bR\asettles\"\x89\x01\n" +
 	"\x04Seal\x120\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1a.miruvor.meta.v1.SealStateR\x05state\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\x04R\aattempt\x125\n" +

@@ -790,6 +790,16 @@ func (m *CopyState) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Settles {
+		i--
+		if m.Settles {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
+	}
 	if m.Unreadable {
 		i--
 		if m.Unreadable {
@@ -1887,6 +1897,9 @@ func (m *CopyState) SizeVT() (n int) {
 		n += 2
 	}
 	if m.Unreadable {
+		n += 2
+	}
+	if m.Settles {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -4513,6 +4526,26 @@ func (m *CopyState) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				}
 			}
 			m.Unreadable = bool(v != 0)
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Settles", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Settles = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
