@@ -8,14 +8,15 @@ import (
 )
 
 var defaultBounds = map[string]string{
-	"recovery":    "STORES=3 FIRST=7 TARGET=7 WRITES=1 ELECTIONS=0 LOSSES=2 POWER=0 SEALS=0 CANCELS=0 MOVES=0 DEPOSED=0 FORCED=0 JOURNALS=0",
+	"recovery": "STORES=3 FIRST=7 TARGET=7 WRITES=1 ELECTIONS=0 LOSSES=2 POWER=0 SEALS=0 CANCELS=0 MOVES=0 DEPOSED=0 FORCED=0 JOURNALS=0 " +
+		"ALWAYS=0 EARLY=0 STAGE=0 SWITCHES=0 DISKS=0 BLACKOUT=0",
 	"split":       "WRITES=1 LOSSES=2 POWER=0 COPIES=0 SEALS=0 CANCELS=0",
 	"commit":      "ATTEMPTS=1 FAILURES=1 RESTARTS=1 RIVALS=0",
 	"copies":      "BOOTS=4 SYNCS=1",
 	"clones":      "CHANGES=3",
 	"directories": "BOOTS=4 WRITES=2",
 	"durability":  "CHANGES=2",
-	"kept":        "WRITES=3 ELECTIONS=2 RECOVERIES=2",
+	"kept":        "WRITES=3 ELECTIONS=2 RECOVERIES=2 SETTLING=0",
 	"spread":      "WRITES=2 JOBS=1 RETRIES=1 DELAYS=1 POWER=0",
 }
 
@@ -29,6 +30,15 @@ const (
 // twoRecoveries lets a member fetch entries of a generation that it has never begun.
 const twoRecoveries = "LOSSES=0 SEALS=2 JOURNALS=1 "
 
+// Shards in the default mode.
+const (
+	settling       = "ALWAYS=1 STAGE=1 "
+	oneRecovery    = settling + "LOSSES=0 SEALS=1 "
+	blackout       = settling + "LOSSES=0 BLACKOUT=1 "
+	shrinkToLeader = oneRecovery + "WRITES=0 MOVES=1 TARGET=1 "
+	keptSettling   = "SETTLING=1 WRITES=2 ELECTIONS=1"
+)
+
 var smallSearches = []search{
 	{spec: "recovery", bounds: "ELECTIONS=1 POWER=1"},
 	{spec: "recovery", bounds: "LOSSES=0 SEALS=2 CANCELS=1"},
@@ -38,6 +48,14 @@ var smallSearches = []search{
 	{spec: "recovery", bounds: "POWER=1", progress: true},
 	{spec: "recovery", bounds: twoRecoveries + "WRITES=2"},
 	{spec: "recovery", bounds: twoRecoveries, progress: true},
+	{spec: "recovery", bounds: "ALWAYS=1 POWER=1"},
+	{spec: "recovery", bounds: settling + "POWER=1 EARLY=1"},
+	{spec: "recovery", bounds: oneRecovery + "ELECTIONS=1 EARLY=1"},
+	{spec: "recovery", bounds: oneRecovery + "DISKS=1"},
+	{spec: "recovery", bounds: oneRecovery + "ALWAYS=0 WRITES=0 SWITCHES=2"},
+	{spec: "recovery", bounds: "WRITES=0 SWITCHES=1 POWER=1"},
+	{spec: "recovery", bounds: shrinkToLeader},
+	{spec: "recovery", bounds: blackout + "EARLY=1", progress: true},
 	{spec: "split", bounds: "POWER=1"},
 	{spec: "split", bounds: "LOSSES=0 COPIES=1 SEALS=1 CANCELS=1"},
 	{spec: "split", bounds: "WRITES=0 LOSSES=1 COPIES=2", progress: true},
@@ -51,6 +69,7 @@ var smallSearches = []search{
 	{spec: "clones"},
 	{spec: "durability"},
 	{spec: "kept"},
+	{spec: "kept", bounds: keptSettling},
 	{spec: "spread", bounds: "DELAYS=2"},
 	{spec: "spread", bounds: "JOBS=2 RETRIES=0"},
 	{spec: "spread", bounds: "DELAYS=0 POWER=1"},
@@ -64,6 +83,7 @@ var largeSearches = []search{
 	{spec: "recovery", bounds: moveOfThree + "LOSSES=1 POWER=1"},
 	{spec: "recovery", bounds: moveOfThree + "LOSSES=0 SEALS=1"},
 	{spec: "recovery", bounds: moveOfOne + "POWER=1 CANCELS=1", progress: true},
+	{spec: "recovery", bounds: oneRecovery + moveOfThree + "WRITES=0"},
 	{spec: "split", bounds: "POWER=1 COPIES=1 CANCELS=1"},
 	{spec: "split", bounds: "WRITES=0 POWER=1 COPIES=1", progress: true},
 	{spec: "commit", bounds: "ATTEMPTS=2 RESTARTS=0"},
@@ -94,6 +114,22 @@ var counterexampleBounds = map[string]search{
 	"R24_FORCE_BY_MAJORITY":  {bounds: "SEALS=1 LOSSES=0 FORCED=1"},
 	"R61_WAY_TO_BASE":        {bounds: twoRecoveries + "WRITES=2"},
 	"R61_ACROSS_GENERATIONS": {bounds: twoRecoveries, progress: true},
+
+	"R22_ANY_MAJORITY":       {bounds: blackout, progress: true},
+	"R22_NOT_WHILE_OFF":      {bounds: oneRecovery + "STAGE=0 SWITCHES=1"},
+	"R22_NOT_WHILE_ENDING":   {bounds: oneRecovery + "WRITES=0 SWITCHES=1"},
+	"R22_FEW_UNACCOUNTED":    {bounds: oneRecovery},
+	"R22_INTACT_DISKS":       {bounds: oneRecovery + "DISKS=1"},
+	"R22_BASE_AFTER_LEAVING": {bounds: shrinkToLeader},
+	"R93_MAJORITY_SYNCS":     {bounds: blackout},
+	"R93_CHANGE_IS_SETTLED":  {bounds: shrinkToLeader},
+	"R93_ONE_VOTER":          {bounds: shrinkToLeader},
+	"R96_RELAX_WHEN_SETTLED": {bounds: oneRecovery + "WRITES=0 SWITCHES=1"},
+
+	"R64_SETTLED_IS_TOLD":      {bounds: keptSettling},
+	"R64_LEADER_RECORDS":       {bounds: keptSettling},
+	"R64_SETTLING_IS_EXCUSED":  {bounds: keptSettling},
+	"R64_SETTLING_IN_ANY_TERM": {bounds: keptSettling},
 
 	"S11_READY_BEFORE_END":       {bounds: "CANCELS=1 LOSSES=0"},
 	"S12_FENCE_BEFORE_VOID":      {bounds: "CANCELS=1 LOSSES=0"},

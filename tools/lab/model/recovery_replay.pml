@@ -2,12 +2,13 @@
  * Takes the steps of recovery_steps.pml in the order of a simulator run, and fails at one that the
  * model forbids. Votes and committed entries come from the run unchecked, because Raft is given.
  *
- * trace.pml defines STORES, ENTRIES, TERMS, GENERATIONS, STEPS and the array steps, which has a step
+ * trace.pml defines STORES, ENTRIES, TERMS, GENERATIONS, ALWAYS, STEPS and the array steps, which has a step
  * and four arguments in each row (tools/lab/simulator/sim/model_trace_test.go).
  */
 
 #include "trace.pml"
 
+#define SETTLING 1
 #define Index short
 #define source b
 short a, b, c, d;
@@ -67,8 +68,9 @@ init {
 		:: steps[5 * row] == COMMIT ->
 			generation[a].changed = (last(a).voters != c || last(a).outgoing != d -> generation[a].end + 1 : generation[a].changed);
 			append(a, b, c, d)
+		:: steps[5 * row] == STAGE  -> last(a).stage = b
 		:: steps[5 * row] == APPLY  -> assert(mayApply(a) && b > store[a].applied && b <= group(a).end); apply(a, b)
-		:: steps[5 * row] == SYNC   -> assert(b <= store[a].applied); store[a].synced = max(store[a].synced, b)
+		:: steps[5 * row] == SYNC   -> assert(b <= store[a].applied); sync(a, b)
 		:: steps[5 * row] == JOINED -> store[a].joinAt = store[a].applied; apply(a, store[a].applied)
 		:: steps[5 * row] == POWER  -> assert(b >= store[a].synced && b <= store[a].applied); losePower(a, b)
 		:: steps[5 * row] == SEAL   -> assert(c <= attempt && c > store[a].attempt); seal(a, b, c)
@@ -80,7 +82,7 @@ init {
 		:: steps[5 * row] == CANCEL -> assert(sealing); cancelAttempt()
 		:: steps[5 * row] == FORM   -> replayFormation()
 		:: steps[5 * row] == ENTER  -> S = S | only(a)
-		:: steps[5 * row] == LEAVE  -> assert(mayLeave(a)); S = without(S, a)
+		:: steps[5 * row] == LEAVE  -> assert(mayLeave(a)); leave(a)
 		:: steps[5 * row] == STORESET -> assert(S == a)
 		fi
 	}

@@ -3,7 +3,11 @@
  * recovery.pml takes the steps in every order, and recovery_replay.pml in that of a simulator run.
  *
  * Raft is given: each generation has one committed log, which only the latest leader extends, with a
- * quorum of replica IDs that still act. A store that is down or cut off is one that takes no step.
+ * quorum of replica IDs that still act. An early commit (R95) completes such a quorum later. A store that
+ * is down or cut off is one that takes no step.
+ *
+ * The including file defines ALWAYS, which stands for wal.sync=always, and SETTLING, without which the
+ * stage of the majority sync (R96) is always OFF and takes no room in the state.
  */
 
 #include "sets.pml"
@@ -32,6 +36,20 @@
 #define R24_FORCE_BY_MAJORITY  21
 #define R61_WAY_TO_BASE        22
 #define R61_ACROSS_GENERATIONS 23
+#define R22_ANY_MAJORITY       24
+#define R22_NOT_WHILE_OFF      25
+#define R22_NOT_WHILE_ENDING   26
+#define R22_FEW_UNACCOUNTED    27
+#define R22_INTACT_DISKS       28
+#define R93_MAJORITY_SYNCS     29
+#define R93_CHANGE_IS_SETTLED  30
+#define R93_ONE_VOTER          31
+#define R96_RELAX_WHEN_SETTLED 32
+#define R22_BASE_AFTER_LEAVING 33
+
+#define OFF    0
+#define ON     1
+#define ENDING 2
 
 #ifndef Index
 #define Index byte
@@ -41,7 +59,13 @@
  * An entry has the configuration that holds after it. outgoing is empty unless that is joint. origin is
  * the generation that committed it, which the code reads off the term. It is also set below the base.
  */
-typedef Entry { byte term; byte voters; byte outgoing; byte origin }
+typedef Entry {
+	byte term; byte voters; byte outgoing; byte origin
+#if SETTLING
+	byte stage;
+	byte syncedBy /* the stores that have reported a sync of it, whatever has become of them */
+#endif
+}
 
 typedef Generation {
 	Entry log[ENTRIES + 1];
@@ -50,6 +74,9 @@ typedef Generation {
 	byte from;     /* the generation of the state at base */
 	byte leader;
 	byte ids;      /* the stores that have the replica ID which the configuration lists */
+#if SETTLING
+	Index staged;  /* the last entry that set the stage */
+#endif
 
 	/* For the promises only. */
 	Index exposed;  /* the last entry that a client has seen */
@@ -61,7 +88,8 @@ typedef Generation {
 typedef Store {
 	byte gen; Index applied; Index synced; /* D; generation 0 is no state */
 	byte voted;                            /* its highest term */
-	bool powerLost; Index joinAt;          /* until it has applied the entry that added its new ID */
+	bool powerLost; bool suspect;          /* it has lost unsynced, or synced, writes (R4, R39) */
+	Index joinAt;                          /* the entry that added its new ID, which clears both */
 	byte sealed; byte attempt;             /* it never acts in a generation up to sealed */
 	bool reading;                          /* it has led, so a confirmed read may still be queued */
 	Index shown;                           /* for the promises only: what it has shown to clients */
@@ -77,10 +105,11 @@ byte leaderOf[TERMS + 1];
 
 /* The shard's record in etcd. */
 byte gen; byte S; bool sealing; byte attempt;
+Index leftAt; /* the configuration that was synced when a store last left S */
 byte canceledGen; byte canceledAttempt;
 byte forcedUpTo; /* an administrator has accepted the loss of any part of these generations */
 
-hidden byte g;
+hidden byte g, each;
 hidden short i;
 
 #define me(s)       store[s]
@@ -93,7 +122,16 @@ hidden short i;
 #define runs(s)     (store[s].gen > store[s].sealed || store[s].gen > 0 && !rule(R19_SEAL_STOPS))
 #define acts(s)     (runs(s) && has(group(s).ids, s))
 
-/* The promises. */
+#if SETTLING
+#define stageOf(e) e.stage
+/* R93, as the leader s counts. */
+#define isSettled(s, index) (me(s).synced >= (index) && (majority(group(s).log[index].syncedBy, state(s).voters) || !rule(R93_MAJORITY_SYNCS)))
+#else
+#define stageOf(e) OFF
+#define isSettled(s, index) false
+#endif
+
+/* The promises. With ALWAYS no automatic recovery reports a loss, so its base must cover all that is exposed. */
 
 #define isKept(g, index) ((g) == gen || (g) <= forcedUpTo || (index) <= generation[g].kept)
 #define lostNothing(s)   (store[s].gen == 0 || isKept(store[s].gen, store[s].shown))
@@ -106,10 +144,25 @@ inline checkPromises() {
 	assert(those(lostNothing) == ALL)
 }
 
-inline expose(s) {
-	me(s).shown = max(me(s).shown, me(s).applied);
-	group(s).exposed = max(group(s).exposed, me(s).applied);
+inline expose(s, index) {
+	me(s).shown = max(me(s).shown, index);
+	group(s).exposed = max(group(s).exposed, index);
 	checkPromises()
+}
+
+/* R10, R14, R93: a leader shows all that it may, which is the worst case for the promises. */
+#define mayShow(s, index) (stageOf(state(s)) == OFF -> !ALWAYS || me(s).synced >= (index) : isSettled(s, index))
+
+inline respond(s) {
+	i = me(s).applied;
+	do
+	:: i > group(s).base && !mayShow(s, i) -> i--
+	:: else -> break
+	od;
+	if
+	:: i > group(s).base && runs(s) && leaderOf[state(s).term] == s -> expose(s, i)
+	:: else
+	fi
 }
 
 /* Steps of a replica. */
@@ -119,6 +172,9 @@ inline append(g0, newTerm, newVoters, newOutgoing) {
 	generation[g0].log[generation[g0].end + 1].voters = newVoters;
 	generation[g0].log[generation[g0].end + 1].outgoing = newOutgoing;
 	generation[g0].log[generation[g0].end + 1].origin = g0;
+#if SETTLING
+	generation[g0].log[generation[g0].end + 1].stage = last(g0).stage;
+#endif
 	generation[g0].end++
 }
 
@@ -127,14 +183,31 @@ inline append(g0, newTerm, newVoters, newOutgoing) {
 inline apply(s, index) {
 	me(s).applied = index;
 	if
-	:: me(s).joinAt != 0 && me(s).applied >= me(s).joinAt -> me(s).powerLost = false; me(s).joinAt = 0
+	:: me(s).joinAt != 0 && me(s).applied >= me(s).joinAt ->
+		me(s).synced = (me(s).suspect -> index : me(s).synced); /* the mark does not go before the entry is on disk */
+		me(s).powerLost = false; me(s).suspect = false; me(s).joinAt = 0
 	:: else
 	fi;
 	if
-	:: leaderOf[state(s).term] == s -> expose(s)                  /* R10 */
-	:: leaderOf[state(s).term] != s && me(s).reading && !rule(R12B_READ_IN_ITS_TERM) -> expose(s)
+	:: leaderOf[state(s).term] == s -> respond(s)
+	:: leaderOf[state(s).term] != s && me(s).reading && !rule(R12B_READ_IN_ITS_TERM) -> expose(s, me(s).applied)
 	:: else
 	fi
+}
+
+inline sync(s, index) {
+	me(s).synced = max(me(s).synced, index);
+#if SETTLING
+	for (i : group(s).base .. index) {
+		group(s).log[i].syncedBy = group(s).log[i].syncedBy | only(s)
+	}
+#endif
+#if SETTLING || ALWAYS
+	for (each : 0 .. STORES - 1) {
+		respond(each)
+	}
+#endif
+	skip
 }
 
 inline dropID(s) {
@@ -156,7 +229,7 @@ inline loseLog(s) {
 inline losePower(s, index) {
 	dropID(s);
 	if
-	:: runs(s) ->
+	:: runs(s) && !ALWAYS ->
 		me(s).voted = 0;
 		/* A replica acknowledges nothing after its removal. If the removal is on its disk, it records no loss. */
 		me(s).powerLost = (me(s).powerLost || rule(R4_POWER_LOSS_RECORDED) && !removedAt(s, index))
@@ -167,11 +240,20 @@ inline losePower(s, index) {
 	me(s).shown = min(me(s).shown, index)
 }
 
+/* R39: the disk loses all that it has synced in this generation, and the store notices. */
+inline loseSyncedData(s) {
+	dropID(s);
+	me(s).suspect = true;
+	me(s).applied = group(s).base;
+	me(s).synced = me(s).applied;
+	me(s).shown = 0
+}
+
 inline dropState(s) {
 	group(s).promised = max(group(s).promised, me(s).shown);
 	dropID(s);
 	me(s).gen = 0; me(s).applied = 0; me(s).synced = 0; me(s).shown = 0;
-	me(s).powerLost = false
+	me(s).powerLost = false; me(s).suspect = false
 }
 
 /* R21, R23 (3): the store is not in S, or has only an earlier generation. */
@@ -254,7 +336,17 @@ inline cancelAttempt() { sealing = false; canceledGen = gen; canceledAttempt = a
 	(lastLeader != NONE && has(q, lastLeader) || !rule(R22_LEADER_SEALED)) &&                  /* R22 (b) */ \
 	subset(q, those(noLaterVote) & those(noLostVote)))                                         /* R22 (c) */
 
-#define mayRecover(q) (sealing && isHighest(q) && (q == S || coversMissing(q) || majority(q, S) && !rule(R20_ALL_STORES)))
+#define isSuspect(s) (store[s].suspect && rule(R22_INTACT_DISKS))
+#define intact(q)    ((q) & ~those(isSuspect))
+#define isTrusted(stage) (stage == ON || stage == OFF && !rule(R22_NOT_WHILE_OFF) || stage == ENDING && !rule(R22_NOT_WHILE_ENDING))
+
+#define coversSettled(q) (SETTLING && rule(R22_ANY_MAJORITY) && isHighest(intact(q)) && isTrusted(stageOf(state(source))) && \
+	store[source].gen == gen && (store[source].applied >= leftAt || !rule(R22_BASE_AFTER_LEAVING)) && \
+	(2 * size(S & ~intact(q)) < size(state(source).voters) || !rule(R22_FEW_UNACCOUNTED)))
+
+#define coversApplied(q) (q == intact(q) && isHighest(q) && (q == S || coversMissing(q) || majority(q, S) && !rule(R20_ALL_STORES)))
+
+#define mayRecover(q) (sealing && (coversSettled(q) || coversApplied(q)))
 
 /* R24 */
 #define mayForce(q) (sealing && isHighest(q) && (majority(q, S) || !rule(R24_FORCE_BY_MAJORITY)))
@@ -268,7 +360,7 @@ inline decide(plan, q) {
 	plan.members = (plan.from == gen -> state(source).voters : generation[gen].log[generation[gen].base].voters);
 	plan.stores = plan.members | only(source);
 	plan.ids = plan.members & q; /* a missing member has to rejoin */
-	plan.loss = (q & those(lostPower)) != 0 && rule(R24_LOSS_REPORTED)
+	plan.loss = (q & those(lostPower)) != 0 && !coversSettled(q) && rule(R24_LOSS_REPORTED)
 }
 
 /* R23: the record is unchanged since the decision. */
@@ -281,6 +373,7 @@ inline form(plan) {
 	}
 	gen++;
 	S = plan.stores;
+	leftAt = 0;
 	sealing = false;
 	generation[gen].from = plan.from;
 	generation[gen].base = plan.base;
@@ -289,6 +382,11 @@ inline form(plan) {
 	generation[gen].leader = NONE;
 	generation[gen].ids = plan.ids;
 	last(gen).voters = plan.members;
+#if SETTLING
+	generation[gen].staged = plan.base;
+	last(gen).stage = generation[plan.from].log[plan.base].stage;
+	last(gen).syncedBy = ALL;
+#endif
 	for (i : 1 .. plan.base) {
 		generation[gen].log[i].origin = generation[plan.from].log[i].origin
 	}
@@ -300,3 +398,5 @@ inline form(plan) {
 #define knowsChange(s) (store[s].gen == gen && \
 	(rule(R23_LEAVE_WHEN_SYNCED) -> store[s].synced : store[s].applied) >= generation[gen].changed)
 #define mayLeave(s) (has(S, s) && last(gen).outgoing == 0 && !has(last(gen).voters, s) && subset(last(gen).voters, those(knowsChange)))
+
+inline leave(s) { S = without(S, s); leftAt = (SETTLING -> generation[gen].changed : 0) }
