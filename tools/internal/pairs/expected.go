@@ -11,7 +11,6 @@ func expectations() []expectation {
 		destroys = []string{"lost-disk", "lost-machine", "unusable-directory", "replacement"}
 		// These faults leave a store's data intact, but on a volume that is no longer mounted.
 		unmounts  = []string{"old-copy", "empty-volume", "remount"}
-		losesLog  = []string{"power-loss", "power-loss-all", "recovery", "restore-all"}
 		replaces  = []string{"unusable-directory", "replacement", "old-copy", "remount"}
 		oneDriver = []string{"lost-driver", "old-driver"}
 	)
@@ -61,12 +60,12 @@ func expectations() []expectation {
 			why: "A second replacement suggests a common cause.",
 		},
 		{
-			one: unmounts, other: slices.Concat(unmounts, destroys, losesLog), remedies: []string{mountVolume},
-			why: "A majority has lost its logs, and the unmounted volume may have the newest writes.",
+			one: unmounts, other: slices.Concat(unmounts, destroys), remedies: []string{mountVolume},
+			why: "A majority of the volumes is missing, and may have the newest writes.",
 		},
 		{
-			one: destroys, other: slices.Concat(destroys, unmounts, losesLog), remedies: []string{forceRecovery, checkWrites, newStore, discardCopy}, loss: reportedLoss,
-			why: "A majority has lost its logs, and only the lost disk may have had the last 2 s of writes.",
+			one: destroys, other: slices.Concat(destroys, unmounts), remedies: []string{forceRecovery, checkWrites, newStore, discardCopy}, loss: reportedLoss,
+			why: "A majority of the disks is missing, and the third may lack the last writes.",
 		},
 		{
 			one: []string{"durability"}, other: []string{"power-loss-all", "recovery"}, remedies: []string{checkWrites}, loss: reportedLoss,

@@ -98,13 +98,7 @@ func troubleKind(name string, trouble Trouble) kind {
 }
 
 // loseDisk simulates the loss of a disk: it reboots the machine with an empty one.
-func loseDisk(t *trial, h *host) error {
-	// Tell the checker that a later power failure may lose acknowledged writes. A leader answers a client before the
-	// followers have synced the write. If the leader's disk is lost now, only unsynced copies remain, and a power
-	// failure would erase them.
-	t.ledger.unsyncedMayVanish = true
-	return t.wipe(h)
-}
+func loseDisk(t *trial, h *host) error { return t.wipe(h) }
 
 func loseMachine(t *trial, h *host) error {
 	h.gone = true

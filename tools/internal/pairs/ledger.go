@@ -17,8 +17,8 @@ type ledger struct {
 	search       func(dir string, visit func([]byte)) error
 	acknowledged func() []string
 	volumes      []string
-	// unsyncedMayVanish makes the test accept that a power failure loses acknowledged writes. It is set once such a
-	// write may have no synced copy: after a disk is lost, or the durability setting is lowered.
+	// unsyncedMayVanish makes the test accept that a power failure loses acknowledged writes. It is set once the
+	// durability setting is lowered.
 	unsyncedMayVanish bool
 	// These two fields list the keys that are allowed to be missing from all disks:
 	//   - "destroyed" has the keys that an injected fault has erased. If such a key reappears, for example from a

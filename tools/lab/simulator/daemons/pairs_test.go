@@ -34,7 +34,8 @@ const caseTimeout = time.Minute
 // These pairs have tests of their own.
 const (
 	volumesReturn   = "restore-all,remount"
-	lastDisk        = "power-loss-all,unusable-directory"
+	powerAndDisk    = "power-loss-all,unusable-directory"
+	lastDisks       = "unusable-directory,unusable-directory"
 	twoReplacements = "replacement,replacement"
 	twoLostMachines = "lost-machine,lost-machine"
 	oneWrongClock   = "kill,clock-ahead"
@@ -53,7 +54,8 @@ func TestPairs(t *testing.T) {
 	}
 	if c.Only == "" {
 		slowtest.Skip(t)
-		c.Only = pairs.Sample(volumesReturn, lastDisk, twoReplacements, twoLostMachines, oneWrongClock, allWrongClocks, suspensions, noFault, twoJobs, wrongStandby)
+		c.Only = pairs.Sample(volumesReturn, powerAndDisk, twoReplacements, twoLostMachines, oneWrongClock, allWrongClocks,
+			suspensions, noFault, twoJobs, wrongStandby)
 	}
 	run(t, c)
 }
@@ -68,10 +70,16 @@ func TestHealthNamesARemedyIfEveryStoreHasAnOldVolume(t *testing.T) {
 	run(t, pairs.Campaign{Only: volumesReturn, From: 4, Seeds: 1})
 }
 
-// With most seeds the victim leads a shard, and only its disk has the last write.
+// The seeds choose the leader's disk and those of its followers.
+func TestAPowerFailureAndALostDiskNeedNoCommand(t *testing.T) {
+	slowtest.Skip(t)
+	run(t, pairs.Campaign{Only: powerAndDisk + "|lost-disk,power-loss-all", From: 1, Seeds: 4})
+}
+
+// With some seeds only the two unusable directories have the last write.
 func TestTheLastDiskOfAWriteOutlivesAForcedRecovery(t *testing.T) {
 	slowtest.Skip(t)
-	run(t, pairs.Campaign{Only: lastDisk, From: 1, Seeds: 4})
+	run(t, pairs.Campaign{Only: lastDisks, From: 1, Seeds: 4})
 }
 
 func TestANewStoreCanBeReplacedBeforeItIsFilled(t *testing.T) {
