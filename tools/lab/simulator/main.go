@@ -25,6 +25,7 @@ func main() {
 	flag.BoolVar(&c.Collections, "collections", false, "run only seeds with collections")
 	flag.BoolVar(&c.Schedulers, "schedulers", false, "run only seeds with the real schedulers")
 	flag.BoolVar(&c.Etcd, "etcd", false, "run only seeds with an etcd")
+	flag.BoolVar(&c.Majority, "majority", false, "run only seeds with the default durability, also beside one of the other kinds")
 	flag.BoolVar(&c.Verbose, "v", false, "print a line for each seed")
 	flag.BoolVar(&c.Trace, "trace", false, "print every event")
 	flag.StringVar(&c.Dir, "dir", "/dev/shm", "where the stores keep their logs: a `directory` in memory")

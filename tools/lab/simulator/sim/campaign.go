@@ -29,8 +29,10 @@ type Campaign struct {
 	Schedulers bool
 	// Etcd limits the simulator to runs with an etcd, whose range of seeds begins at EtcdSeeds.
 	Etcd bool
-	Dir  string
-	Out  io.Writer
+	// Majority gives every run the default durability, by the bit MajoritySeeds. It combines with the fields above.
+	Majority bool
+	Dir      string
+	Out      io.Writer
 }
 
 // The simulator does one run for each seed that the user asks for, plus some extra runs and checks. These constants
@@ -38,8 +40,8 @@ type Campaign struct {
 const (
 	// One in repeatEvery seeds runs twice, to check determinism.
 	repeatEvery = 25
-	// One in extraEvery seeds gets two additional runs: one with shard splits, and one with transactions over several
-	// shards.
+	// One in extraEvery seeds gets three additional runs: one with shard splits, one with transactions over several
+	// shards, and one with the bit MajoritySeeds.
 	extraEvery = 4
 	// One in collectionsEvery seeds gets additional runs with collections, with the real schedulers, and with an etcd.
 	collectionsEvery = 8
@@ -86,13 +88,14 @@ func (c *Campaign) run(simulate func(uint64, Options) Result) error {
 	took := time.Since(began)
 	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; "+
 		"%d local reads, %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, "+
-		"%d shards recovered, both in %d runs, %d splits and %d given up, "+
+		"%d shards recovered, both in %d runs, %d responses settled, %d shards served without a disk, %d splits and %d given up, "+
 		"%d transactions decided, %d resolved and %d adopted, %d cuts, %d deltas with %d edits, %d ended chains, "+
 		"%d scanned ranges held and %d had changed, %d snapshots of ranges (%d held writes back), %d reached by changes with %d commits, "+
 		"%d ops on collections, %d revisions of etcds with %d jumps, %d expired leases and %d gates, "+
 		"%.0f s of virtual time; porcupine left %d keys open; nothing found\n",
 		plural.Of(len(seeds), "seed"), took.Seconds(), float64(len(seeds))/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
-		sum.LocalReads, sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, sum.Splits, sum.VoidSplits,
+		sum.LocalReads, sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both,
+		sum.Settled, sum.RecoveredWithout, sum.Splits, sum.VoidSplits,
 		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, sum.Deltas, sum.Edits, sum.Chains,
 		sum.RangeCommits, sum.RangeConflicts, sum.RangeSnapshots, sum.HeldSnapshots, sum.CatchUps, sum.CommitEnds,
 		sum.Ops, sum.Revisions, sum.Jumps, sum.ExpiredLeases, sum.Gates, float64(sum.Length)/float64(second), sum.Undecided)
@@ -114,9 +117,13 @@ func (c *Campaign) seeds() (all []uint64) {
 		from |= SchedulerSeeds
 	}
 	for i := range c.Seeds {
+		if c.Majority {
+			all = append(all, MajoritySeeds|(from+i))
+			continue
+		}
 		all = append(all, from+i)
 		if from < SchedulerSeeds && (i+1)%extraEvery == 0 {
-			all = append(all, SplitSeeds+from+i, TransactionSeeds+from+i)
+			all = append(all, SplitSeeds+from+i, TransactionSeeds+from+i, MajoritySeeds+(from+i)/extraEvery)
 		}
 		if from < SchedulerSeeds && (i+1)%collectionsEvery == 0 {
 			all = append(all, CollectionSeeds+(from+i)%(SplitSeeds-CollectionSeeds), SchedulerSeeds+from+i, EtcdSeeds+from+i)
@@ -143,6 +150,8 @@ func (r *Result) add(o *Result) {
 	r.Unknown += o.Unknown
 	r.Refused += o.Refused
 	r.LocalReads += o.LocalReads
+	r.Settled += o.Settled
+	r.RecoveredWithout += o.RecoveredWithout
 	r.Effects += o.Effects
 	r.Crashes += o.Crashes
 	r.Snapshots += o.Snapshots

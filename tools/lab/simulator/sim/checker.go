@@ -32,6 +32,8 @@ type Checker struct {
 	// transfers is set if the simulated clients also send transactions.
 	transfers    bool
 	splitLineage splitLineage
+	// settledResponses counts the responses that needed the syncs of a majority.
+	settledResponses int
 }
 
 // history records a simulated shard's writes and Raft events in one generation. It includes the writes inherited from
@@ -51,12 +53,17 @@ type history struct {
 	versionBase *uint64
 	// recoveries counts those of the shard and its ancestors, up to this generation.
 	recoveries int
+
+	applied    map[uint64]appliedEntry // by index
+	newestTerm uint64                  // the newest term in which a leader has acted
+	settling   settling
 }
 
 // mark summarizes a replica's state at one applied index. All replicas must have the same mark at that index.
 type mark struct {
 	term, sequence, time uint64
 	level                level.Level
+	stage                command.MajoritySync
 }
 
 type (
@@ -92,7 +99,7 @@ func newChecker(w *World) *Checker {
 
 func newHistory() *history {
 	return &history{
-		marks: map[uint64]mark{}, entries: map[entryID]entry{},
+		marks: map[uint64]mark{}, entries: map[entryID]entry{}, applied: map[uint64]appliedEntry{},
 		leaders: map[uint64]ident.PeerID{}, proposals: map[proposalID]bool{}, keys: map[string]*keyHistory{},
 	}
 }
@@ -163,6 +170,7 @@ func (x *Checker) checkMessage(e *transport.Envelope) {
 		x.world.fail("two leaders of shard %v in term %d: %v and %v", e.Shard, m.Term, other, e.From)
 	}
 	h.leaders[m.Term] = e.From
+	x.checkKeepsApplied(e)
 	before := m.LogTerm
 	for i := range m.Entries {
 		sent := m.Entries[i]
@@ -230,7 +238,7 @@ func (x *Checker) committed(n *node, t *touched) {
 	if x.transfers {
 		x.checkTransferBatch(n, t)
 	}
-	p.index, p.generation = state.Applied.Index, state.Generation
+	p.index, p.generation, p.stage = state.Applied.Index, state.Generation, state.MajoritySync
 	x.world.mark('A', uint64(n.id), uint64(p.shard), p.index, p.sequence)
 	x.world.tracef("store %v applies shard %v up to %d of term %d, sequence %d", n.id, p.shard, p.index, state.Applied.Term, p.sequence)
 	x.checkState(n, p.shard, state)
@@ -253,7 +261,9 @@ func (x *Checker) checkState(n *node, id ident.ShardID, s fsm.State) {
 			x.world.fail("shard %v: store %v counts versions from %d, another from %d", id, n.id, s.VersionBase, *h.versionBase)
 		}
 	}
-	is := mark{s.Applied.Term, s.Sequence, s.Time, s.Level}
+	x.noteApplied(n, id, h, s.Applied)
+	x.noteStage(id, s)
+	is := mark{s.Applied.Term, s.Sequence, s.Time, s.Level, s.MajoritySync}
 	if was, ok := h.marks[s.Applied.Index]; ok && was != is {
 		x.world.fail("shard %v diverges at index %d: store %v has %+v, another had %+v", id, s.Applied.Index, n.id, is, was)
 	}

@@ -185,6 +185,7 @@ func (a *attempt) arrive(try int, n *node, target *kvpb.Target) {
 	if merged {
 		a.mergeWithOthers(n, call)
 	}
+	arrivedAt := n.reached(id).index
 	n.submit(&store.Request{Call: call, Respond: func(_ *store.Request, r *kvpb.Response) {
 		if n.incarnation != incarnation || !n.up() {
 			return
@@ -193,6 +194,9 @@ func (a *attempt) arrive(try int, n *node, target *kvpb.Target) {
 			r = a.ownPart(call, r)
 		}
 		w.mark('R', uint64(n.id), r.Id, uint64(r.GetError().GetReason()))
+		if a.operation.call != nil && r.GetError() == nil {
+			w.checker.checkRouted(n, call, r, arrivedAt)
+		}
 		a.checkResponse(n, id, r)
 		w.after(w.between(50*microsecond, 2*millisecond), func() { a.receive(try, r) })
 	}})
@@ -216,7 +220,7 @@ func (a *attempt) checkResponse(n *node, from ident.ShardID, r *kvpb.Response) {
 		told.answer, told.shard = r, from
 		a.operation.returned = sentResponse{by: n, at: a.client.world.now, answer: r}
 		a.client.world.checker.checkApplied(n, &told)
-		a.client.world.checker.checkDurable(n, &told)
+		a.client.world.checker.checkDurable(n, from, a.client.world.checker.shownTo(&told), &told)
 	}
 }
 
@@ -226,6 +230,7 @@ func (a *attempt) receive(try int, r *kvpb.Response) {
 		return
 	}
 	c, o := a.client, a.operation
+	o.lastError = r.GetError()
 	switch d := r.GetError(); {
 	case r != nil && d == nil:
 		o.answer = r

@@ -7,7 +7,12 @@ import (
 
 func TestEveryScenarioWithCollectionsChangesSomeAndRepeats(t *testing.T) {
 	var sum Result
-	for i := range uint64(len(collectionScenarios())) {
+	misses := func() bool {
+		return sum.DeepTrees == 0 || sum.Popped == 0 || sum.Overtaken == 0 || sum.Woken == 0 || sum.Reaps == 0 || sum.Prunes == 0 ||
+			sum.InPieces == 0 || sum.Chunked == 0 || sum.Decided == 0 || sum.Splits == 0
+	}
+	// What a seed reaches changes with the timing of the stores, so further rounds may be needed.
+	for i, round := uint64(0), uint64(len(collectionScenarios())); i < round || (misses() && i < 5*round); i++ {
 		r := Run(CollectionSeeds+i, Options{Dir: memoryDir(t)})
 		if r.Failure != "" || r.Ops+r.Chunked == 0 {
 			t.Fatalf("seed %d (%s), after %d ops: %s", r.Seed, r.Scenario, r.Ops, r.Failure)
@@ -19,8 +24,7 @@ func TestEveryScenarioWithCollectionsChangesSomeAndRepeats(t *testing.T) {
 		}
 		sum.add(&r)
 	}
-	if sum.DeepTrees == 0 || sum.Popped == 0 || sum.Overtaken == 0 || sum.Woken == 0 || sum.Reaps == 0 || sum.Prunes == 0 ||
-		sum.InPieces == 0 || sum.Chunked == 0 || sum.Decided == 0 || sum.Splits == 0 {
+	if misses() {
 		t.Errorf("the seeds miss a part of the protocol: %+v", sum)
 	}
 }

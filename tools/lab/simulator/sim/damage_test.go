@@ -71,9 +71,7 @@ func (s damageScene) reportOf(n *node) *pdpb.ReplicaReport {
 }
 
 func (s damageScene) suspend(n *node, rebuild bool) {
-	step := &pdpb.Suspend{Copy: s.reportOf(n).Copy, Reason: "it differs", Rebuild: rebuild}
-	n.store.Execute(&pdpb.Order{Shard: n.rows[targetShard].Shard, Step: &pdpb.Order_Suspend{Suspend: step}})
-	n.kick()
+	n.suspendReplica(rebuild)
 	s.expect("the replica is suspended", func() bool { return rebuild || s.reportOf(n).Differs })
 }
 

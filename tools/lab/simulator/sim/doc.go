@@ -14,6 +14,7 @@
 //	a fault sequence   a func(*World), listed in World.scenario (scenarios.go)
 //	one around a split a func(*scene), listed in directedSplits (split_scene.go)
 //	one for a bank     a func(*bank), listed in bankScenarios (txn_scenarios.go)
+//	one for syncs      a func(*scene), listed in majorityScenes (majority_scenes.go)
 //	a use of a range   txn_ranges.go, txn_snapshots.go
 //	a scheduler        causes.causeOf (schedulers_causes.go)
 //	an op              collection_calls.go
@@ -22,7 +23,7 @@
 //	a kind of request  operation.go, client.draw, and the model in porcupine.go
 //	a check of watches feed.go
 //	a check of counts  counters.go
-//	an invariant       checker.go, responses.go or membership.go, with a patch in ../mutants
+//	an invariant       checker.go, responses.go, majority_checker.go or membership.go, with a patch in ../mutants
 //
 // Two runs of a seed must be identical: draw from World.rng, schedule with World.after,
 // and do not depend on map order. A new draw changes what seeds do, so run make mutants.

@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/kvnode/transport"
-	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -184,17 +183,12 @@ func (t tap) Sync() error {
 // synced records that everything which the simulated store has committed to its engine is now durable.
 func (n *node) synced() {
 	for _, p := range n.spaces {
-		p.durable, p.durableConf = p.sequence, p.conf
+		p.synced, p.durableConf = syncedState{point{p.index, p.sequence}, p.generation, p.stage}, p.conf
 	}
-}
-
-// checkDurable checks that with wal.sync=always a store returns only synced data (R14).
-func (x *Checker) checkDurable(n *node, o *operation) {
-	if x.world.certain().WalSync != metapb.WalSync_WAL_SYNC_ALWAYS {
-		return
-	}
-	if s, p := o.observed(), n.respondsFrom(o.shard); x.sequence(o.shard, s.version) > p.durable {
-		x.world.fail("store %v shows sequence %d to %v, and has synced %d", n.id, x.sequence(o.shard, s.version), o, p.durable)
+	for _, p := range n.spaces {
+		if p.shard != 0 && p.generation > 0 {
+			n.world.checker.settled(p.shard, p.generation)
+		}
 	}
 }
 

@@ -95,7 +95,13 @@ func changeDurability(w *World) {
 		w.focusClients()
 		w.requestChange()
 		w.disturbChange()
-		if w.odds(0.7) {
+		switch {
+		case w.majority && w.shape.replicas >= 3 && w.odds(0.5):
+			w.endFaults()
+			lost := pick(w, w.nodes...)
+			w.losePowerAndDisk(lost)
+			lost.comeBack()
+		case w.odds(0.7):
 			w.failPowerEverywhere()
 		}
 		if w.odds(0.6) {
@@ -109,14 +115,18 @@ func changeDurability(w *World) {
 // requestChange sets wal.sync or raft.log at random. The driver refuses to change one of these settings while the
 // other is changing.
 func (w *World) requestChange() {
-	w.pd.ensureLeader()
-	d := w.pd.newest()
 	request := pick(w, [2]string{"wal.sync", "always"}, [2]string{"wal.sync", "always"}, [2]string{"wal.sync", "interval"},
 		[2]string{"wal.sync", "never"}, [2]string{"raft.log", "disk"}, [2]string{"raft.log", "memory"})
-	setting, _ := pdpb.LookupDurabilitySetting(request[0])
-	target, _ := setting.With(d.view.Durability().Plan().Target, request[1])
+	w.setDurability(request[0], request[1])
+}
+
+func (w *World) setDurability(name, value string) {
+	w.pd.ensureLeader()
+	d := w.pd.newest()
+	setting, _ := pdpb.LookupDurabilitySetting(name)
+	target, _ := setting.With(d.view.Durability().Plan().Target, value)
 	next, err := d.view.Durability().Change(target)
-	w.tracef("%s is set to %s: %v", request[0], request[1], err)
+	w.tracef("%s is set to %s: %v", name, value, err)
 	d.writeDurability(next)
 }
 

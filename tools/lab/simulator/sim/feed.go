@@ -41,6 +41,9 @@ func (w *World) trims() bool { return w.watched() && w.seed/4%3 == 0 }
 
 // watched reports whether a run has consumers that follow the shards' changes.
 func (w *World) watched() bool {
+	if w.majorityScene() != nil {
+		return false // a scene starts its own
+	}
 	if w.shape.splits && !w.shape.bank {
 		return w.seed%2 == 0
 	}
@@ -80,6 +83,9 @@ func (w *World) askPage(n *node, id ident.ShardID, page *kvpb.FeedPageRequest, r
 		Respond: func(_ *store.Request, r *kvpb.Response) {
 			if n.incarnation == incarnation && n.up() {
 				w.mark('F', uint64(n.id), r.GetFeedPage().GetReached().GetVersion(), uint64(r.GetError().GetReason()))
+				if reached := r.GetFeedPage().GetReached(); reached != nil {
+					w.checker.checkDurable(n, id, point{sequence: w.checker.sequence(id, reached.Version)}, "a watch")
+				}
 				respond(r)
 			}
 		},

@@ -55,40 +55,28 @@ func TestNoTransferGoesToAReplicaThatAvoidsLeading(t *testing.T) {
 	}
 }
 
-func TestWritesGoOnDuringSlowRebuilds(t *testing.T) {
-	for name, stopped := range map[string]bool{"two damaged followers": false, "beside a stopped store": true} {
-		t.Run(name, func(t *testing.T) {
-			waived := false
-			runDamageScenes(t, func(s damageScene) {
-				s.snapshotsStall = true
-				// The requests cross: both followers freeze and ask before either hears that it should wait.
-				s.network.filter = func(l link, m *transport.Envelope) verdict {
-					if l.from == s.first.id {
-						m.Message.Vote = 0
-					}
-					return deliver
-				}
-				s.suspend(s.second, true)
-				if stopped {
-					s.third.crash()
-				} else {
-					s.suspend(s.third, true)
-				}
-				s.advance(maxSyncLag / 4)
-				s.network.filter = nil
-				s.advance(3 * maxSyncLag)
-				before := s.reportOf(s.first).Applied
-				s.expect("writes go on", func() bool { return s.reportOf(s.first).Applied > before+20 })
-				waived = waived || s.reportOf(s.first).SyncLagWaived
-				s.snapshotsStall = false
-				s.awaitRebuilds()
-				s.expect("the bound holds again", func() bool { return !s.reportOf(s.first).SyncLagWaived })
-			}, withDefaultDurability)
-			if waived != stopped {
-				t.Errorf("the bound on the followers' syncs was waived: %v", waived)
+// The scene frozenMajority covers a shard whose majority needs a frozen replica.
+func TestWritesGoOnDuringTheSlowRebuildsOfTwoFollowers(t *testing.T) {
+	runDamageScenes(t, func(s damageScene) {
+		s.snapshotsStall = true
+		// The requests cross: both followers freeze and ask before either hears that it should wait.
+		s.network.filter = func(l link, m *transport.Envelope) verdict {
+			if l.from == s.first.id {
+				m.Message.Vote = 0
 			}
-		})
-	}
+			return deliver
+		}
+		s.suspend(s.second, true)
+		s.suspend(s.third, true)
+		s.advance(maxSyncLag / 4)
+		s.network.filter = nil
+		s.advance(3 * maxSyncLag)
+		for range 20 {
+			s.mustWrite(targetShard, availableTimeout)
+		}
+		s.snapshotsStall = false
+		s.awaitRebuilds()
+	}, withDefaultDurability)
 }
 
 func withDefaultDurability(s *shape) { s.sync, s.disk, s.retain = store.SyncAlways, false, 1<<20 }

@@ -53,6 +53,9 @@ func newMembership(w *World) *membership {
 // configuration at that index. The method checks that the replica has applied nothing beyond its own removal. If conf
 // is new, it also checks that etcd allows each member's store to hold a replica.
 func (b *membership) applied(n *node, p *progress, conf fsm.Configuration, index uint64) {
+	if !slices.Equal(p.conf.Voters, conf.Voters) {
+		p.former = electorate{p.conf.Voters, point{index, p.sequence}}
+	}
 	p.conf = conf
 	row := n.rows[p.shard]
 	if row == nil {

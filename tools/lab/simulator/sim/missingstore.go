@@ -70,7 +70,7 @@ func withoutFastFollower(w *World) {
 	w.recoverWithout(fast, []*node{leader, other})
 }
 
-// rolesOfThree returns the leader and the followers of the target shard, once all have caught up. It returns nil
+// rolesOfThree returns the leader and the followers of the target shard, once all have applied a new write. It returns nil
 // unless the shard has three replicas.
 func (w *World) rolesOfThree() (leader *node, followers []*node) {
 	if w.shape.replicas != 3 {
@@ -83,16 +83,15 @@ func (w *World) rolesOfThree() (leader *node, followers []*node) {
 	// Make one write, and wait until all replicas have applied it. By applying it, each replica records which store
 	// leads the current term. A recovery needs to know that leader to decide whether it must wait for a missing store
 	// (R22).
-	c, done := newClient(w, 1000), false
-	c.do(&operation{shard: targetShard, kind: put, key: "1/0"}, func(o *operation) { done = o.outcome == answered })
-	h := w.checker.history(targetShard)
+	write := &operation{shard: targetShard, kind: put, key: "1/0", patient: true}
+	newClient(w, 1000).do(write, func(*operation) {})
 	level := func() bool {
 		for _, n := range append(followers, leader) {
-			if n.reached(targetShard).sequence < uint64(len(h.effects)) {
+			if n.reached(targetShard).sequence < write.effect {
 				return false
 			}
 		}
-		return done
+		return write.outcome == answered
 	}
 	if !w.until(500*millisecond, level) || !leader.claimsToLead() {
 		return nil, nil

@@ -43,6 +43,7 @@ type node struct {
 	dir        string // the directory of the Raft log's segments
 	osBoot     int    // counts reboots
 	logOnDisk  bool   // whether the Raft log was on disk at the last start
+	away       bool   // the store's disk is missing, so the store does not start
 	// spaces holds the progress of each replica, by its engine space. A shard has at most one entry, so that the order
 	// of the map cannot change the course of a run.
 	spaces map[uint32]*progress
@@ -131,7 +132,7 @@ func (n *node) up() bool { return n.store != nil }
 
 // start starts the store as the daemon does.
 func (n *node) start() {
-	if n.up() || n.world.failure != "" || n.id == n.world.causes.dead {
+	if n.up() || n.away || n.world.failure != "" || n.id == n.world.causes.dead {
 		return
 	}
 	n.incarnation++

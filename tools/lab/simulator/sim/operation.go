@@ -36,7 +36,8 @@ type operation struct {
 
 	began, ended Time
 	outcome      outcome
-	answer       *kvpb.Response // the response, once the operation is answered
+	answer       *kvpb.Response    // the response, once the operation is answered
+	lastError    *kvpb.ErrorDetail // the error of the latest response, if any
 	// floor is used to detect stale reads: the operation must not see an older state of its key. It is the sequence
 	// number of the key's newest write that any client had observed when the operation began.
 	floor uint64

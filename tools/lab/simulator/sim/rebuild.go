@@ -71,6 +71,9 @@ func (l *etcdLoss) strike() {
 	if l.lost || p.settling || !l.checkerCanFollow() {
 		return
 	}
+	if slices.ContainsFunc(w.nodes, func(n *node) bool { return n.away }) {
+		return // a rebuild needs every store, or a command
+	}
 	w.tracef("the placement drivers lose their data")
 	l.lost, l.lostVersion = true, uint64(len(l.states))
 	for _, d := range p.drivers {

@@ -50,7 +50,7 @@ type powerLoss struct {
 func (n *node) notePowerLoss() {
 	b := powerLoss{n.world.now, map[ident.ShardID]uint64{}, n.world.promisesNoLoss()}
 	for _, p := range n.spaces {
-		b.durable[p.shard] = p.durable
+		b.durable[p.shard] = p.synced.sequence
 	}
 	n.powerLosses = append(n.powerLosses, b)
 }
@@ -177,7 +177,9 @@ func (h *history) until(end, index uint64) *history {
 	next := &history{
 		effects: slices.Clone(h.effects[:end]), marks: maps.Clone(h.marks), keys: map[string]*keyHistory{},
 		entries: h.entries, leaders: h.leaders, proposals: h.proposals,
+		applied: maps.Clone(h.applied), settling: h.settling.recoveredAt(point{index, end}, h.marks[index].stage),
 	}
+	maps.DeleteFunc(next.applied, func(at uint64, _ appliedEntry) bool { return at > index })
 	maps.DeleteFunc(next.marks, func(at uint64, _ mark) bool { return at > index })
 	for i := range next.effects {
 		e := &next.effects[i]

@@ -3,6 +3,7 @@ package sim
 import (
 	"testing"
 
+	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -19,6 +20,7 @@ func TestRecoveryWithoutAStoreKeepsWhatItHasShown(t *testing.T) {
 			}
 			defer w.stop()
 			w.shape.speedUp()
+			w.shape.sync = store.SyncInterval // in the default mode, no store shows what only it has
 			reached := false
 			w.runPhases(scenario{act: func(w *World) {
 				w.advance(200 * millisecond)
@@ -60,19 +62,18 @@ func readOutlastsItsTerm(w *World) bool {
 	return ahead && w.recoversFrom(followers)
 }
 
-// onlyVoterIsMissing removes two of three voters in one change. Only the third applies its end, elects
+// onlyVoterIsMissing removes two of three voters in turn. Only the third applies the last end, elects
 // itself without a vote of the others, and acknowledges a write. The recovery must wait for it (R22).
 func onlyVoterIsMissing(w *World) bool {
 	leader, followers := w.roles()
 	removed, missing := []*node{leader, followers[0]}, followers[1]
-	change := &pdpb.Change{ConfIndex: leader.reportOf(targetShard).ConfIndex, Fence: w.pd.newest().view.NextFence()}
-	for _, n := range removed {
-		change.Changes = append(change.Changes, single(pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE, n.reportOf(targetShard).Peer))
-	}
+	s := &scene{World: w, leader: leader}
 	missing.mute = true
 	followers[0].stall(applierLoop, 2*second)
-	w.instruct(leader, &pdpb.Order{Step: &pdpb.Order_Change{Change: change}})
-	w.until(second, func() bool { return len(leader.reached(targetShard).conf.VotersOutgoing) > 0 })
+	s.change(followers[0].changeOf(pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE))
+	w.advance(betweenChanges)
+	s.change(leader.changeOf(pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE))
+	w.until(second, func() bool { conf := leader.reached(targetShard).conf; return len(conf.Voters) == 1 && conf.Joint() })
 	leader.stall(applierLoop, 2*second)
 	w.until(second, func() bool {
 		return len(missing.reached(targetShard).conf.Members()) == 1
@@ -87,12 +88,6 @@ func onlyVoterIsMissing(w *World) bool {
 	writer.do(&operation{shard: targetShard, kind: put, key: "1/0"}, func(o *operation) { acknowledged = o.outcome == answered })
 	w.advance(100 * millisecond)
 	return acknowledged && !w.recoversFrom(removed) && w.pd.sealing(targetShard)
-}
-
-func (w *World) instruct(n *node, o *pdpb.Order) {
-	o.Shard = w.pd.records[targetShard-1].Shard
-	d := w.pd.newest()
-	d.arrive(n, o, w.pd.loss.copyFor(d))
 }
 
 // recoversFrom restarts stores without their logs, and reports whether targetShard gets a new generation.

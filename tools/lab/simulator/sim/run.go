@@ -31,6 +31,8 @@ type Result struct {
 
 	Answered, Unknown, Refused int // numbers of client operations, by outcome
 	LocalReads                 int
+	Settled                    int // responses that needed the syncs of a majority
+	RecoveredWithout           int // shards that had to serve after the loss of all power and a disk
 	Effects, Crashes, Events   int
 	Snapshots, Failed          int  // snapshots installed and failed
 	Departed                   int  // how often a store was removed from a shard
@@ -53,9 +55,15 @@ func Run(seed uint64, o Options) Result {
 	}
 	defer os.RemoveAll(dir)
 	w := newWorld(seed, filepath.Clean(dir), o.Trace)
-	scenario := w.withConsumers(w.mixCollections(w.scenario()))
+	var scenario scenario
+	if m := w.majorityScene(); m != nil {
+		scenario = m.scenario()
+	} else {
+		scenario = w.withConsumers(w.mixCollections(w.scenario()))
+	}
 	w.runEvent(func() { w.runPhases(scenario) })
 	r := w.result(scenario.name)
+	r.Seed = seed
 	if w.failure == "" && o.PorcupineTimeout > 0 {
 		r.Undecided = w.checkWithPorcupine(o.PorcupineTimeout)
 		r.Failure = w.failure
@@ -104,19 +112,21 @@ func (w *World) runPhases(p scenario) {
 		w.verification.continuous = false
 		chaos.stopped = true
 	}
+	if w.endsWithoutADisk() {
+		w.endFaults()
+		w.advance(pick(w, 0, 100*millisecond, second))
+		lost := pick(w, w.nodes...)
+		w.losePowerAndDisk(lost)
+		lost.comeBack()
+	}
 	w.healAndCheck()
 	w.verification.finish(w)
 }
 
-// healAndCheck ends all faults. Every shard must become available, and its active replicas
-// must catch up.
-func (w *World) healAndCheck() {
+// endFaults repairs the network and the stores.
+func (w *World) endFaults() {
 	w.network.heal()
 	w.causes.end()
-	availableTimeout := availableTimeout
-	if w.quorumLoss() || w.shape.splits || w.shape.schedulers {
-		availableTimeout = recoveryTimeout
-	}
 	for _, n := range w.nodes {
 		n.mute = false
 		n.endDamage()
@@ -125,6 +135,16 @@ func (w *World) healAndCheck() {
 			n.crash()
 		}
 		n.start()
+	}
+}
+
+// healAndCheck ends all faults. Every shard must become available, and its active replicas
+// must catch up.
+func (w *World) healAndCheck() {
+	w.endFaults()
+	availableTimeout := availableTimeout
+	if w.quorumLoss() || w.shape.splits || w.shape.schedulers {
+		availableTimeout = recoveryTimeout
 	}
 	for _, c := range w.clients {
 		c.pinnedStore, c.hotKey = 0, false
@@ -259,9 +279,9 @@ func (w *World) shardIDs() (ids []ident.ShardID) {
 }
 
 func (w *World) result(scenario string) Result {
-	r := Result{Seed: w.seed, Scenario: scenario, Failure: w.failure, Hash: w.hash, Events: w.steps, Length: w.now}
+	r := Result{Scenario: scenario, Failure: w.failure, Hash: w.hash, Events: w.steps, Length: w.now}
 	r.Snapshots, r.Failed, r.Departed, r.Recovered = w.installed, w.failedSnapshots, w.departed, w.recovered
-	r.LocalReads = w.localReads
+	r.LocalReads, r.Settled, r.RecoveredWithout = w.localReads, w.checker.settledResponses, w.recoveredWithout
 	r.Splits, r.VoidSplits = w.splits.ended, w.splits.void
 	for _, o := range w.checker.operations {
 		r.count(o.outcome)

@@ -24,11 +24,29 @@ type floors struct{ shown, expired uint64 }
 // checkScan checks that a scan's result equals the shard's state at some point of its history. That state must
 // include every write that clients had observed before the scan began.
 func (x *Checker) checkScan(o *operation) {
-	h := x.history(o.shard)
-	page := o.answer.GetScanPage()
+	h, shown := x.history(o.shard), x.scanned(o)
+	sequence, ok := x.findScan(o, h, shown)
+	if !ok {
+		x.world.fail("%v shows %d records that the shard never had at one time, or no more when it began", o, len(shown))
+		return
+	}
+	for name, k := range h.keys {
+		at := k.before(sequence)
+		k.shown = max(k.shown, at)
+		e := h.at(at)
+		if _, there := shown[name]; there {
+			x.checkNotExpired(o, e, at, o.floors[name].expired)
+		} else if e != nil && !e.deleted {
+			k.expired = max(k.expired, at)
+		}
+	}
+}
+
+// scanned returns the records of a scan by their keys, and checks their order.
+func (x *Checker) scanned(o *operation) map[string]observation {
 	shown := map[string]observation{}
 	last := ""
-	for i, r := range page.Records {
+	for i, r := range o.answer.GetScanPage().GetRecords() {
 		if i > 0 && (string(r.Key) > last) == (o.number%2 == 0) {
 			x.world.fail("%v shows %q after %q", o, r.Key, last)
 		}
@@ -36,22 +54,17 @@ func (x *Checker) checkScan(o *operation) {
 		shown[last] = found(r)
 	}
 	delete(shown, x.world.verification.plantedKey)
-	for sequence := uint64(0); sequence <= uint64(len(h.effects)); sequence++ {
+	return shown
+}
+
+// findScan returns the first sequence number at which the shard had the state that a scan shows.
+func (x *Checker) findScan(o *operation, h *history, shown map[string]observation) (sequence uint64, ok bool) {
+	for sequence := range uint64(len(h.effects)) + 1 {
 		if x.isAt(o, h, sequence, shown, o.floors) {
-			for name, k := range h.keys {
-				at := k.before(sequence)
-				k.shown = max(k.shown, at)
-				e := h.at(at)
-				if _, there := shown[name]; there {
-					x.checkNotExpired(o, e, at, o.floors[name].expired)
-				} else if e != nil && !e.deleted {
-					k.expired = max(k.expired, at)
-				}
-			}
-			return
+			return sequence, true
 		}
 	}
-	x.world.fail("%v shows %d records that the shard never had at one time, or no more when it began", o, len(shown))
+	return 0, false
 }
 
 // isAt reports whether a scan's result matches the shard's state at a sequence number. It returns false if that state

@@ -112,6 +112,12 @@ func drawShape(w *World) shape {
 	s.quiesceAfter, s.lazy = pick(w, -1, 3, 20), w.odds(0.3)
 	s.drawQuorumLoss(w)
 	s.faultDuration, s.keys = faultDuration, keyCount
+	if w.majority {
+		s.drawMajority(w)
+	}
+	if m := w.majorityScene(); m != nil {
+		m.reshape(w, &s)
+	}
 	if w.seed >= SchedulerSeeds && w.seed < TransactionSeeds {
 		s.drawSchedulers(w)
 	}

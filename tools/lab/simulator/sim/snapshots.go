@@ -257,6 +257,7 @@ func (n *node) checkInstalled(row *localpb.Replica) {
 	}
 	w.checker.checkContents(n, id, space, state)
 	p := &progress{shard: id, sequence: state.Sequence, index: state.Applied.Index, generation: state.Generation, installed: state.Applied.Index}
+	p.stage = state.MajoritySync
 	if state.Generation > was.generation {
 		p.since = state.Applied.Index
 	}

@@ -84,6 +84,7 @@ func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fs
 		first := newHistory()
 		first.marks[end.At.Index] = h.marks[end.At.Index]
 		first.versionBase = new(state.Version() - state.Sequence)
+		first.settling = h.settling.recoveredAt(point{end.At.Index, state.Sequence}, state.MajoritySync)
 		first.inherit(o)
 		x.histories[child] = slices.Repeat([]*history{first}, int(o.record.Generation))
 	}
@@ -98,6 +99,8 @@ func (h *history) inherit(o *origin) {
 			*e = effect{foreign: true}
 		}
 	}
+	// The parent's copies stay until a majority has the child's (S22).
+	h.settling.settled = later(h.settling.settled, o.from.settling.settled)
 	clear(h.keys)
 	for name, k := range o.from.keys {
 		if inRange(o.record.Range, name) {

@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/command"
 )
 
 // In these scenarios a split loses something that it relies on: stores, the data copied for the children, or records
@@ -46,12 +47,18 @@ func (s *scene) loseAllBut(away *node) {
 // proofOnTheLeader tests a recovery while only the leader has proof of a split. The leader alone has applied the
 // entry that hands the parent's keys to the children. It goes down, and the other stores lose their logs. The
 // parent's recovery must wait until the leader returns and reports the split, unless an administrator forces it
-// (R22).
+// (R22). If the shard waits for a majority's syncs, the recovery needs no leader, and undoes the split.
 func proofOnTheLeader(s *scene) {
 	s.makeReady()
 	s.quiet()
 	s.endUnreported(s.leader)
 	s.loseAllBut(s.leader)
+	if s.leader.reached(targetShard).stage == command.MajorityOn {
+		s.awaitState(stateVoid)
+		s.resumeClients()
+		s.leader.start()
+		return
+	}
 	s.await("the parent is being sealed", func() bool { return s.parent().sealing() })
 	// A recovery normally waits only a short time for a missing store (driverTiming.Grace). Wait longer than that, to
 	// show that this recovery does not go ahead without the leader.

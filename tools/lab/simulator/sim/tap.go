@@ -4,6 +4,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -21,10 +22,13 @@ type progress struct {
 	shard    ident.ShardID // the replica's shard; 0 if no replica is known to own the space
 	sequence uint64
 	index    uint64
-	durable  uint64 // the sequence number of the last synced write
+	stage    command.MajoritySync
+	synced   syncedState
 
 	conf, durableConf fsm.Configuration
-	generation        uint32
+	// former holds the voters before the last change of them.
+	former     electorate
+	generation uint32
 	// since is the log index of the snapshot with which the replica began its generation, or 0 if it needed no
 	// snapshot.
 	since uint64
@@ -192,10 +196,11 @@ func (n *node) loadProgress() {
 			continue // none of the store's replicas uses this space
 		}
 		n.spaces[uint32(s)] = &progress{
-			shard: id, sequence: state.Sequence, index: state.Applied.Index, durable: state.Sequence, conf: conf, durableConf: conf, generation: state.Generation,
+			shard: id, sequence: state.Sequence, index: state.Applied.Index, conf: conf, stage: state.MajoritySync, generation: state.Generation,
 		}
 		n.world.checker.checkState(n, id, state)
 	}
+	n.synced() // a start syncs its boot record
 }
 
 // reached returns how far the simulated store has applied a shard's log.

@@ -114,6 +114,7 @@ func (f *flight) arrive(try int, n *node, sent *kvpb.Request) {
 		return
 	}
 	b.tracef("router %d asks store %v for %v: %v", f.router.number, n.id, f.call, sent)
+	arrivedAt := n.reached(ident.ShardID(sent.Target.Shard)).index
 	n.submit(&store.Request{Call: sent, Respond: func(_ *store.Request, response *kvpb.Response) {
 		if n.incarnation != incarnation || !n.up() {
 			return
@@ -122,6 +123,7 @@ func (f *flight) arrive(try int, n *node, sent *kvpb.Request) {
 		b.mark('R', uint64(n.id), uint64(response.GetError().GetReason()))
 		b.tracef("store %v, shard %d answers router %d for %v: %v", n.id, sent.Target.Shard, f.router.number, f.call, response)
 		if response.GetError() == nil {
+			b.checker.checkRouted(n, sent, response, arrivedAt)
 			b.served(f, n, sent)
 		}
 		if !b.odds(b.faults.loss) {

@@ -12,9 +12,11 @@ import (
 
 // World is one run: virtual time, the random source, the cluster and its clients.
 type World struct {
-	seed uint64
-	rng  *rand.Rand
-	now  Time
+	seed uint64 // without the bit MajoritySeeds
+	// majority is set if the seed had that bit.
+	majority bool
+	rng      *rand.Rand
+	now      Time
 	// clockOffset is added to all wall clocks, which otherwise start in 2023.
 	clockOffset Time
 
@@ -52,6 +54,8 @@ type World struct {
 	staged, installed, failedSnapshots int
 	departed                           int // how often a store was removed from a shard's members
 	recovered                          int // the number of shard recoveries
+	// recoveredWithout counts the shards that had to serve after the loss of all power and a disk.
+	recoveredWithout int
 	// localReads counts the reads that took the shortcut for a router in the store's own process. The store answers
 	// such a read directly, under its lease.
 	localReads int
@@ -76,8 +80,10 @@ type observer interface {
 
 // newWorld makes the cluster of a seed. Its stores are not started yet.
 func newWorld(seed uint64, dir string, trace io.Writer) *World {
+	majority := seed&MajoritySeeds != 0
+	seed &^= MajoritySeeds
 	w := &World{
-		seed: seed, rng: rand.New(rand.NewPCG(seed, 0x6d697275766f72)),
+		seed: seed, majority: majority, rng: rand.New(rand.NewPCG(seed, 0x6d697275766f72)),
 		trace: trace, hash: fnvOffset, releases: newReleases(seed),
 	}
 	crand.Reader = seededReader{rand.New(rand.NewPCG(seed, 0x72616674))}
