@@ -143,7 +143,7 @@ func (m *mutant) check() error {
 
 // Some bugs show only in one kind of run, such as runs with splits. bySomeSeeds matches the line in the patch that
 // names this kind.
-var bySomeSeeds = regexp.MustCompile(`(?m)^Found by the seeds with (splits|transactions|collections|schedulers|etcd)\.$`)
+var bySomeSeeds = regexp.MustCompile(`(?m)^Found by the seeds with (splits|transactions|collections|schedulers|etcd|majority)\.$`)
 
 // apply writes the patched source files into m.dir, and returns their names.
 func (m *mutant) apply() ([]string, error) {
