@@ -64,6 +64,7 @@ func (r *Replica) checkSettledChange(changes []raftmsg.ConfChangeSingle) error {
 		}
 	}
 	switch {
+	case !r.syncLag.Required() && r.boundaryInLog <= r.applied: // An unapplied boundary may turn the rule on.
 	case leaving > 1 || joining > 1:
 		return errors.New("voters join and leave one at a time")
 	case r.syncLag.Required() && r.syncLag.Synced() < r.conf.Index:

@@ -126,7 +126,7 @@ func TestNothingShowsAWriteUntilAFollowerHasSyncedIt(t *testing.T) {
 		for name, call := range map[string]*kvpb.Request{"get": getCall("new"), "fetch": fetchCall("old", "new"), "scan": pageCall("a", "z")} {
 			held[name] = c.begin(leader, call)
 		}
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // Virtual time passes only once nothing else can happen.
 		for name, response := range held {
 			if len(response) > 0 {
 				c.t.Fatalf("the %s got %v", name, <-response)
