@@ -353,6 +353,8 @@ func crashAfterAck(w *World) {
 // awaitCandidates makes the network hold back all vote requests of targetShard, so that two members campaign in the
 // same term.
 func awaitCandidates(w *World) {
+	// A shard below the floor needs a leader before the scenario could begin.
+	w.releases.ofNewShards = max(w.releases.ofNewShards, level.Oldest)
 	_, _, voter := w.candidates()
 	w.network.filter = func(l link, m *transport.Envelope) verdict {
 		switch {
