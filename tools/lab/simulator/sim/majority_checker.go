@@ -158,7 +158,7 @@ func (x *Checker) checkRouted(n *node, call *kvpb.Request, r *kvpb.Response, arr
 	if request.NeedsSync(call) || r.GetTxn().GetApplied() || r.GetBatchWrite() != nil {
 		shown.index = arrivedAt + 1
 	}
-	x.checkDurable(n, id, shown, request.KindOf(call))
+	x.checkDurable(n, id, shown, request.Name(call))
 }
 
 // newestVersion returns the highest version of the records that a response shows.
