@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -39,7 +40,7 @@ type observedStore struct {
 
 func observe(w *World) *modelObserver {
 	o := &modelObserver{
-		world: w, trace: newModelTrace(len(w.nodes)),
+		world: w, trace: newModelTrace(len(w.nodes), w.shape.sync == store.SyncAlways),
 		records: []shardRecord{{Shard: &metapb.Shard{}}}, stores: make([]observedStore, len(w.nodes)),
 	}
 	w.observer = o
@@ -94,6 +95,7 @@ func (o *modelObserver) addChange(was, now *metapb.Shard) {
 	switch f := now.Formation; {
 	case was.Generation == 0:
 		t.add("FOUND", setOf(now.Stores), t.begin(1, f.BaseIndex, setOf(now.Stores)))
+		t.add("STAGE", number(1), number(f.MajoritySync))
 	case now.Generation > was.Generation:
 		var members []uint64
 		for _, m := range f.Members {
@@ -208,7 +210,8 @@ func (o *modelObserver) entryAt(generation uint32, at uint64, conf *raftmsg.Conf
 	if e.outgoing == e.voters {
 		e.outgoing = 0
 	}
-	e.term = term(o.world.checker.historyIn(targetShard, generation).marks[at].term)
+	m := o.world.checker.historyIn(targetShard, generation).marks[at]
+	e.term, e.stage = term(m.term), number(m.stage)
 	return e
 }
 

@@ -10,8 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/miruvor/miruvor/kvnode/store"
 )
 
 // The recoveries and moves of simulator runs are steps that the model allows, so neither can change alone.
@@ -20,13 +18,17 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 	if runs == 0 {
 		t.Skip("needs Spin: make model")
 	}
-	const withoutAStore = "FORM without a store" // R22
+	withoutAStore := map[bool]string{false: "FORM without a store", true: "FORM without a store, with wal.sync=always"} // R22
 	seen := map[string]int{}
-	needed := []string{"POWER", "SEAL", "UNSEAL", "CANCEL", "FORM", "FETCH", "JOINED", "LEAVE", "DISCARD", withoutAStore}
+	needed := []string{"POWER", "SEAL", "UNSEAL", "CANCEL", "FORM", "FETCH", "JOINED", "LEAVE", "DISCARD", withoutAStore[false], withoutAStore[true]}
 	unseen := func(name string) bool { return seen[name] == 0 }
 	// Any change of the messages changes all runs, so it goes on until the rare steps have occurred.
-	const maxFurtherRuns = 200
-	for seed := uint64(1); runs > 0 || (runs > -maxFurtherRuns && slices.ContainsFunc(needed, unseen)); seed++ {
+	const maxFurtherRuns = 500
+	for n := uint64(1); runs > 0 || (runs > -maxFurtherRuns && slices.ContainsFunc(needed, unseen)); n++ {
+		seed := n
+		if n%8 == 0 { // most of the other seeds are skipped
+			seed |= MajoritySeeds
+		}
 		trace := traceOf(t, seed)
 		if trace == nil {
 			continue
@@ -40,7 +42,7 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 			name, _, _ := strings.Cut(row, ",")
 			seen[name]++
 		}
-		seen[withoutAStore] += trace.recoveriesWithoutAStore
+		seen[withoutAStore[trace.always]] += trace.recoveriesWithoutAStore
 		// The replay can fail: without its seals, the first recovery is forbidden.
 		isSeal := func(row string) bool { return strings.HasPrefix(row, "SEAL,") }
 		if seen["FORM"] > 0 && seen["planted"] == 0 {
@@ -62,7 +64,7 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 func traceOf(t *testing.T, seed uint64) *modelTrace {
 	t.Helper()
 	w := newWorld(seed, memoryDir(t), nil)
-	if s := &w.shape; !s.quorumLoss || s.disk || s.sync == store.SyncAlways || w.changesDurability() {
+	if s := &w.shape; !s.quorumLoss || s.disk || w.changesDurability() {
 		return nil
 	}
 	defer w.stop()

@@ -13,6 +13,7 @@ import (
 // terms are written as their ranks among those that occur.
 type modelTrace struct {
 	stores  int
+	always  bool // wal.sync
 	steps   []modelStep
 	bases   map[uint32]uint64
 	entries map[uint32]map[logIndex]modelEntry
@@ -40,6 +41,7 @@ type (
 type modelEntry struct {
 	term             term
 	voters, outgoing number
+	stage            number // of the majority sync
 }
 
 type position struct {
@@ -48,11 +50,11 @@ type position struct {
 	entry      modelEntry
 }
 
-var modelSteps = strings.Fields("FOUND VOTE LEAD COMMIT APPLY SYNC JOINED POWER SEAL UNSEAL FETCH BEGIN DISCARD ATTEMPT CANCEL FORM ENTER LEAVE STORESET")
+var modelSteps = strings.Fields("FOUND VOTE LEAD COMMIT STAGE APPLY SYNC JOINED POWER SEAL UNSEAL FETCH BEGIN DISCARD ATTEMPT CANCEL FORM ENTER LEAVE STORESET")
 
-func newModelTrace(stores int) *modelTrace {
+func newModelTrace(stores int, always bool) *modelTrace {
 	return &modelTrace{
-		stores: stores, bases: map[uint32]uint64{}, entries: map[uint32]map[logIndex]modelEntry{},
+		stores: stores, always: always, bases: map[uint32]uint64{}, entries: map[uint32]map[logIndex]modelEntry{},
 		indexes: map[logIndex]bool{}, terms: map[term]bool{0: true}, led: map[term]bool{},
 	}
 }
@@ -125,18 +127,24 @@ func (t *modelTrace) rows() (rows []string) {
 		}
 		rows = append(rows, fmt.Sprintf("%s, %d, %d, %d, %d", name, n[0], n[1], n[2], n[3]))
 	}
-	ends, newest := map[uint32]logIndex{}, map[uint32]modelEntry{}
+	ends, newest, stages := map[uint32]logIndex{}, map[uint32]modelEntry{}, map[uint32]number{}
 	for g, base := range t.bases {
 		ends[g], newest[g] = logIndex(base), t.entries[g][logIndex(base)]
 	}
 	for _, s := range t.steps {
 		for _, at := range indexes {
 			if g := s.generation; g != 0 && at > ends[g] && at <= s.arguments[1].(logIndex) {
-				if e, known := t.entries[g][at]; known {
+				e, known := t.entries[g][at]
+				hasStage := e.term != 0
+				if known {
 					e.term = max(e.term, newest[g].term) // it is unknown where no batch has ended
 					newest[g] = e
 				}
 				write("COMMIT", number(g), newest[g].term, newest[g].voters, newest[g].outgoing)
+				if stage, told := stages[g]; hasStage && (!told || stage != e.stage) {
+					write("STAGE", number(g), e.stage)
+					stages[g] = e.stage
+				}
 				ends[g] = at
 			}
 		}
@@ -152,6 +160,7 @@ func (t *modelTrace) promela(rows []string) string {
 	}
 	fmt.Fprintf(&text, "#define STORES %d\n#define ENTRIES %d\n#define TERMS %d\n#define GENERATIONS %d\n#define STEPS %d\n",
 		t.stores, len(t.indexes), len(t.terms), len(t.bases), len(rows))
+	fmt.Fprintf(&text, "#define ALWAYS %d\n", truth(t.always))
 	fmt.Fprintf(&text, "short steps[%d] = { %s };\n", 5*len(rows), strings.Join(rows, ",\n"))
 	return text.String()
 }
