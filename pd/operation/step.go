@@ -1,6 +1,7 @@
 package operation
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,8 +42,8 @@ type Act struct {
 // learner and catches up.
 type AddLearner struct{ Store ident.StoreID }
 
-// Change is the step that promotes learners and removes members, all at once. If it affects more than one replica, it
-// uses a joint configuration.
+// Change is the step that promotes learners and removes members. A leader lets only one voter join and one leave at a
+// time (R93), so the step may take several changes. One that affects more than one replica uses a joint configuration.
 type Change struct{ Promote, Remove []ident.StoreID }
 
 // TransferLeader is the step that makes the store "To" the shard's leader. If "Away" lists stores, the aim is only to
@@ -154,18 +155,27 @@ func count(counts, lives bool, all, live *int) {
 	}
 }
 
-// Act returns the instruction for the promotions and removals that are still outstanding.
+// Act returns the instruction for the next promotion, the next removal of a voter, and all removals of learners. Voters
+// that are not live leave first, so every configuration on the way has a live majority if the first and the last do.
 func (s Change) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Joint {
 		return nil // the shard leaves the joint configuration by itself
 	}
+	var joins, leaves *cluster.PeerInfo
+	for i := range sh.Peers {
+		switch p := &sh.Peers[i]; {
+		case p.Learns() && slices.Contains(s.Promote, p.Store()):
+			joins = cmp.Or(joins, p)
+		case !p.Learns() && slices.Contains(s.Remove, p.Store()) && (leaves == nil || (leaves.Live && !p.Live)):
+			leaves = p
+		}
+	}
 	var changes []*pdpb.PeerChange
 	for i := range sh.Peers {
-		p := &sh.Peers[i]
-		switch {
-		case p.Learns() && slices.Contains(s.Promote, p.Store()):
+		switch p := &sh.Peers[i]; {
+		case p == joins:
 			changes = append(changes, &pdpb.PeerChange{Kind: pdpb.PeerChangeKind_PEER_CHANGE_KIND_ADD_VOTER, Peer: uint64(p.ID)})
-		case slices.Contains(s.Remove, p.Store()):
+		case p == leaves, p.Learns() && slices.Contains(s.Remove, p.Store()):
 			changes = append(changes, &pdpb.PeerChange{Kind: pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE, Peer: uint64(p.ID)})
 		}
 	}

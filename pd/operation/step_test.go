@@ -1,6 +1,7 @@
 package operation
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -70,6 +71,28 @@ func TestQuorumIsRecheckedBeforeAChangeIsSent(t *testing.T) {
 		got := c.step.Blocker(stores(5), shardOf(c.shard, c.dead...))
 		if got == "" != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%v on %s without %v: %q, want %q", c.step, c.shard, c.dead, got, c.want)
+		}
+	}
+}
+
+func TestVotersJoinAndLeaveOneAtATime(t *testing.T) {
+	for _, c := range []struct {
+		shard string
+		dead  []ident.StoreID
+		step  Change
+		want  []ident.StoreID
+	}{
+		{"1* (2) (3)", nil, Change{Promote: []ident.StoreID{2, 3}}, []ident.StoreID{2}},
+		{"1* 2 (3)", nil, Change{Promote: []ident.StoreID{2, 3}}, []ident.StoreID{3}},
+		{"1* 2 3 4 5", []ident.StoreID{5}, Change{Remove: []ident.StoreID{4, 5}}, []ident.StoreID{5}},
+		{"1* 2 3 (4) (5) (6)", nil, Change{Promote: []ident.StoreID{4, 5}, Remove: []ident.StoreID{2, 3, 6}}, []ident.StoreID{2, 4, 6}},
+	} {
+		var got []ident.StoreID
+		for _, change := range c.step.Act(shardOf(c.shard, c.dead...)).Instruction.GetChange().GetChanges() {
+			got = append(got, ident.PeerID(change.Peer).Store())
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%v on %s changes the stores %v, not %v", c.step, c.shard, got, c.want)
 		}
 	}
 }
