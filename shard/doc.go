@@ -27,6 +27,7 @@
 //	a lease's length and drift; its clock           lease.go; kvnode/store/lease.go
 //	the shard's time; the allowed clock skew        clock.go; kvnode/cmd/miruvor-kvnode/options.go
 //	settled entries; asking followers to sync       synclag.go; synclag_*.go, earlycommit.go
+//	which entry raises the versions; by how much    coldstart.go; fsm/versions.go
 //	membership                                      change.go, membership.go, removal.go; fsm/plan.go
 //	granting a vote; an early election              votes.go; failover.go
 //	storing a vote; what prompts an early election  kvnode/store/votes.go; kvnode/store/failover.go

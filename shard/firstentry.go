@@ -21,9 +21,11 @@ func (r *Replica) proposeFirstEntry() {
 	if len(r.writes.queued) > 0 {
 		return
 	}
-	h := command.Header{Proposer: r.id, First: r.writes.next, Time: r.AgreedTime(), HistoryID: r.config.HistoryID()}
+	h := r.nextHeader(r.AgreedTime(), 0)
 	// Use up a proposal number although this entry has no commands. Otherwise the next entry would have the same
 	// Header.First, which must identify an entry.
 	r.writes.next++
-	_ = r.node.Propose(command.AppendHeader(nil, h))
+	if r.node.Propose(command.AppendHeader(nil, h)) == nil {
+		r.noteProposed(h)
+	}
 }

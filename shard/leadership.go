@@ -13,6 +13,7 @@ func (r *Replica) follow(leader ident.PeerID) {
 	r.leader = leader
 	if leader != 0 {
 		r.departure.transferee = 0
+		r.noteLiveLeader()
 	}
 	if leader != r.id {
 		r.stepDown()

@@ -105,6 +105,7 @@ type Replica struct {
 	// durable is the highest applied index that would survive a power failure. It trails Replica.applied.
 	durable uint64
 	clock   leaderClock
+	warmth  warmth
 }
 
 // NewReplica starts a replica from a log and an applied position. Its proposals are numbered from "first". That value

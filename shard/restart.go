@@ -31,5 +31,8 @@ func (r *Replica) Restart(applied raftlog.Position, conf fsm.Configuration) (*Re
 		return nil, err
 	}
 	successor.Durable(applied.Index)
+	if r.IsWarm() {
+		successor.InheritWarmth()
+	}
 	return successor, nil
 }

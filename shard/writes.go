@@ -103,7 +103,7 @@ func (r *Replica) proposeEntry() {
 		if len(proposals) == 0 {
 			continue
 		}
-		h := command.Header{Proposer: r.id, First: r.writes.next, Time: agreedMs, Count: len(proposals), HistoryID: r.config.HistoryID()}
+		h := r.nextHeader(agreedMs, len(proposals))
 		r.writes.next += uint64(len(proposals))
 		entry := fsm.EncodeEntry(h, proposals, bytes)
 		if err := r.node.Propose(entry); err != nil {
@@ -114,6 +114,7 @@ func (r *Replica) proposeEntry() {
 			}
 			continue
 		}
+		r.noteProposed(h)
 		r.writes.pending = append(r.writes.pending, inLog{h.First, proposals})
 		if slices.ContainsFunc(proposals, func(p *fsm.Proposal) bool { return p.Awaited }) {
 			r.syncLag.requests.awaitsNext = true

@@ -20,6 +20,8 @@ const (
 	Flushes Level = 16
 	// MajoritySync lets a shard record in its log that only writes which a majority has synced are acknowledged.
 	MajoritySync Level = 16
+	// ColdStarts lets a leader raise the versions and revisions when all voters have restarted.
+	ColdStarts Level = 16
 
 	// Oldest is the floor: the lowest level at which this build serves. It applies the entries of all lower levels, and
 	// raises a cluster to the floor before it serves anything.

@@ -374,6 +374,7 @@ func (e *applied) handle(w *worker) {
 		w.submitBacklog()
 		return
 	}
+	e.replica.raft.NoteState(e.state)
 	e.replica.raft.Applied(&e.run, e.state.Applied)
 	if e.run.Reconfigured() {
 		// Request a sync now. The placement driver lets a store leave the shard only once the membership change is

@@ -140,6 +140,7 @@ type creation struct {
 	damage       *localpb.Damage
 	maxVote      uint64
 	late         bool // late says that this replica has missed the generation's first election.
+	warm         bool // warm is set for a split's child whose parent needs no cold start (R97).
 
 	log *raftlog.Log // the new replica's empty Raft log, which the worker creates
 	// Both views read the new replica's data. "view" is for the replicaHandle, and machineView is for the state
@@ -282,6 +283,9 @@ func (e *created) handle(w *worker) {
 	replica, err := shard.NewReplica(id, e.log, e.state.Applied, e.conf, w.store.firstNumber(), false, w.raftConfig(h))
 	invariant.NoError(err, "start a new replica")
 	h.raft = replica
+	if e.warm {
+		replica.InheritWarmth()
+	}
 	replica.Durable(e.state.Applied.Index) // the state was synced when the replica was created
 	w.addReplica(h)
 	if e.origin != nil {
@@ -318,6 +322,7 @@ func (e *created) abandon() {
 // addReplica makes the worker drive a replica.
 func (w *worker) addReplica(h *replicaHandle) {
 	h.publishApplied(h.machine.State(), h.machine.NextDue())
+	h.raft.NoteState(h.machine.State())
 	h.publishEnd(h.machine.Configuration().End)
 	w.store.NoteClusterLevel(h.level.load())
 	h.locks = h.machine.Txns()

@@ -408,6 +408,7 @@ func (e *snapshotInstalled) handle(w *worker) {
 	// Publish the snapshot's applied index and time. Normally only the applier does that. There is no race here,
 	// because the applier gets no entries of this replica until Installed is called below.
 	h.publishApplied(e.state, e.nextDue)
+	h.raft.NoteState(e.state)
 	h.upkeep.NoteGarbage()
 	h.publishEnd(e.conf.End)
 	h.raft.Installed(e.conf, &w.out)

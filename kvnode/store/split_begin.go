@@ -60,6 +60,9 @@ func (a *applier) beginChild(c *splitChild, record *metapb.Shard, parent *fsm.Ma
 			return
 		}
 		f.catalogue = &localpb.Replica{Shard: record, Peer: l.reserved.Peer, State: localpb.ReplicaState_REPLICA_STATE_RUNNING}
+		if h := s.lifecycleOf(ident.ShardID(record.Parent)).running; h != nil {
+			f.warm = h.raft.IsWarm()
+		}
 		if !f.conf.Votes(ident.PeerID(l.reserved.Peer)) {
 			f.rejoinReason = fmt.Sprintf("it got its replica ID after the split of shard %d was ready", record.Parent)
 		}

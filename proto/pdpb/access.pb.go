@@ -2038,7 +2038,7 @@ type EtcdState struct {
 	// The revision of the latest compaction, or -1.
 	CompactedRevision int64  `protobuf:"varint,4,opt,name=compacted_revision,json=compactedRevision,proto3" json:"compacted_revision,omitempty"`
 	HistoryMs         uint64 `protobuf:"varint,5,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
-	// How often the revision has jumped ahead, after a restore or a recovery.
+	// How often the revision has jumped ahead, after a restore, a recovery or a restart of all replicas.
 	Jumps  uint64 `protobuf:"varint,6,opt,name=jumps,proto3" json:"jumps,omitempty"`
 	Leases uint64 `protobuf:"varint,7,opt,name=leases,proto3" json:"leases,omitempty"`
 	// For how long clients have gone on writing while compacted history awaited its removal. Up to two minutes are normal.

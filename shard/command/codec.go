@@ -14,7 +14,7 @@ import (
 // fields of Header, followed by the commands:
 //
 //	format  u8: the feature level + 1
-//	flags   u8, from format 3 on: bit 0 boundary
+//	flags   u8, from format 3 on: bit 0 boundary; from format 17 on: bit 1 cold start
 //	proposer, first, time, count
 //	history ID  u32, from format 16 on
 //	count commands
@@ -47,6 +47,7 @@ const (
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
+	coldStartBit     = 0b0000_0010
 
 	epochBit  = 0b1000_0000 // set in the kind byte if Command.WriterEpoch is not zero
 	freezeBit = 0b0100_0000 // likewise for Command.FreezeID
@@ -77,10 +78,13 @@ func AppendHeader(b []byte, h Header) []byte {
 	if h.HistoryID != 0 {
 		h.Level = max(h.Level, past.Ancestry)
 	}
+	var flags byte
+	if h.ColdStart {
+		h.Level, flags = max(h.Level, level.ColdStarts), coldStartBit
+	}
 	format := byte(level.Of(h.Level)) + 1
 	b = append(b, format)
 	if format >= firstFlagsFormat {
-		var flags byte
 		if h.Boundary {
 			flags |= boundaryBit
 		}
@@ -238,13 +242,13 @@ func Decode(entry []byte) (Header, Decoder, error) {
 	}
 	h := Header{
 		Proposer: ident.PeerID(d.uvarint()), First: d.uvarint(), Time: d.uvarint(),
-		Level: d.level(), Boundary: d.flags&boundaryBit != 0,
+		Level: d.level(), Boundary: d.flags&boundaryBit != 0, ColdStart: d.flags&coldStartBit != 0,
 	}
 	count := d.uvarint()
 	if h.Level >= past.Ancestry {
 		h.HistoryID = binary.LittleEndian.Uint32([]byte{d.byte(), d.byte(), d.byte(), d.byte()})
 	}
-	if count > MaxCommands || (h.Boundary && count != 1) || d.flags&^boundaryBit != 0 {
+	if count > MaxCommands || (h.Boundary && count != 1) || (h.ColdStart && h.Level < level.ColdStarts) || d.flags&^(boundaryBit|coldStartBit) != 0 {
 		d.fail("%d commands with flags %#x", count, d.flags)
 	}
 	if d.err != nil {

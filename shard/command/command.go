@@ -184,7 +184,10 @@ type Header struct {
 	// HistoryID is a random number of the proposer's store, which no copy of that store repeats (F28). It needs
 	// past.Ancestry, and is zero in a shard below that level.
 	HistoryID uint32
-	// Level is the highest feature level that the entry's commands and its HistoryID need. It determines the entry's
+	// ColdStart is set if the proposer cannot rule out that all stores have returned to copies of their directories.
+	// The entry then raises the versions before its first command (R97). It needs level.ColdStarts.
+	ColdStart bool
+	// Level is the highest feature level that the entry's commands and the fields above need. It determines the entry's
 	// format. Zero means level.First.
 	Level level.Level
 	// Boundary is set if the entry's command must be applied on its own, as RaiseLevel must. Such an entry holds no

@@ -29,9 +29,11 @@ type Records interface {
 	// Recoveries returns the number of recoveries of the shard and its ancestors, including those whose writes were lost.
 	// Becoming a standby counts as one, and so does a promotion.
 	Recoveries() uint64
+	// ColdStart returns a version that divides the writes before the shard's last cold start from the later ones, or zero.
+	ColdStart() uint64
 	// Now returns the shard's time, in ms since 1970.
 	Now() uint64
-	// ReadOnly reports whether clients may not write. Only [Reap] asks, because the shard refuses commands itself.
+	// ReadOnly reports whether clients may not write. The shard itself refuses a command that writes all the same.
 	ReadOnly() bool
 }
 
@@ -42,7 +44,7 @@ type Record struct {
 }
 
 // Apply runs a command from [DecodeCommand] on the etcd whose head has the given key. The caller must keep all writes,
-// even after a refusal, because they are then those of a jump.
+// even after a refusal, because they are then those of a jump or a skip.
 func Apply(records Records, headKey []byte, c *Command) (Outcome, error) {
 	prefix, ok := PrefixOf(headKey)
 	if !ok || !prefix.IsHead(headKey) {
@@ -90,6 +92,12 @@ func Reap(records Records, timerKey []byte) (more bool, err error) {
 		return false, records.Delete(timerKey)
 	case records.ReadOnly():
 		return false, m.setTimer(id, extensionMs, Timer{})
+	}
+	if err := m.skipIfDue(); err != nil {
+		return false, err
+	}
+	switch {
+	case m.head.Era != m.stored.Era: // It has jumped instead, which sets the timers again.
 	case id == 0:
 		more, err = m.step()
 	default:
@@ -114,7 +122,7 @@ type machine struct {
 	work int
 }
 
-// open loads or creates the head, and jumps if revisions may have been lost.
+// open loads or creates the head, and jumps or skips if revisions may have been lost.
 func (m *machine) open(c *Command) error {
 	stamped, err := m.loadHead()
 	switch {
@@ -122,10 +130,14 @@ func (m *machine) open(c *Command) error {
 		return m.create(c.HistoryMs)
 	case err != nil:
 		return err
-	case c.Seen.IsLost(&m.head):
-		return m.jump(c.Seen.Revision)
+	}
+	switch lost, err := m.hasLost(c.Seen); {
+	case err != nil:
+		return err
+	case lost:
+		return m.jump(max(c.Seen.Revision, m.head.Revision))
 	case stamped && c.Kind != Jump:
-		return nil
+		return m.skipIfDue()
 	}
 	return m.jump(m.head.Revision)
 }
@@ -184,6 +196,11 @@ func (m *machine) jump(highest int64) error {
 	h.Era = m.records.NextVersion()
 	h.Jumps++
 	h.NextRestart, h.TimerMs = 1, 0
+	if m.records.ColdStart() != 0 {
+		if err := m.records.Delete(m.prefix.Skips()); err != nil {
+			return err
+		}
+	}
 	if err := m.restartTimers(); err != nil {
 		return err
 	}
@@ -198,13 +215,17 @@ func (m *machine) jump(highest int64) error {
 // lost ones may have jumped too. Those distances start at the head, because "highest" may already contain some of them.
 // Counting them twice would pass the target of the next jump, which may know neither this one nor "highest".
 func (h *Head) jumpTarget(highest int64, nowMs, recoveries uint64) (revision int64, ahead bool) {
-	byClock := revisionsPerMs * int64(min(max(nowMs, originMs)-originMs, maxClockMs))
+	byClock := revisionAt(nowMs)
 	if byClock > highest && !h.Ahead {
 		return byClock, false
 	}
 	missed := min(recoveries-min(recoveries, h.Stamp.Recoveries), maxMissedRecoveries)
 	byDistance := max(h.Revision+jumpDistance*int64(missed), highest+jumpDistance)
 	return max(byClock, byDistance), byDistance > byClock
+}
+
+func revisionAt(ms uint64) int64 {
+	return revisionsPerMs * int64(min(max(ms, originMs)-originMs, maxClockMs))
 }
 
 func (m *machine) run(c *Command) (Outcome, error) {

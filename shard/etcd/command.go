@@ -23,7 +23,7 @@ type Command struct {
 }
 
 // Seen is the latest head that the sender of a command has reported to a client, or zero. If all stores have returned to an
-// earlier state, the stamp is right, and only this shows the loss (E3).
+// earlier state, the stamp is right, and this shows that the sender's caches have lost changes (E3).
 type Seen struct {
 	Revision int64
 	// Version is that of the head's record.
@@ -32,13 +32,15 @@ type Seen struct {
 
 // IsLost reports whether a head that was read afterwards lacks the revision. That of a later era is of another etcd, which
 // has taken the namespace's name, or has jumped already.
-func (s Seen) IsLost(h *Head) bool { return h.Revision < s.Revision && h.Era <= s.Version }
+func (s Seen) IsLost(h *Head, skips Skips) bool {
+	return (h.Revision < s.Revision || skips.Lacks(s.Revision)) && h.Era <= s.Version
+}
 
 // Kind says what a command does. The numbers are stored in the log.
 type Kind uint8
 
 const (
-	// Nothing only checks the stamp, and jumps if that is wrong. Every other kind does so first.
+	// Nothing only checks the stamp, and jumps or skips if that is due. Every other kind does so first.
 	Nothing Kind = iota
 	// Create writes the first head. If there is one already, it is like Nothing.
 	Create

@@ -9,7 +9,7 @@
 //	what a record holds                          head.go, change.go, lease.go
 //	the command, its checks, its encoding        command.go, validate.go, command_codec.go
 //	the outcome, and where a Txn's reads are     outcome.go
-//	the stamp and the jump                       apply.go
+//	the stamp and the jump; the skip             apply.go; skips.go
 //	comparisons, puts and deletions              txn.go, revision.go
 //	leases and their timers                      lease.go
 //	compaction and trimming                      history.go

@@ -7,7 +7,7 @@ package etcd
 //
 // Clients may ask for revisions from Floor on. A read that has begun may finish as long as [Head.Holds] its bound.
 type Head struct {
-	// Revision is that of the latest change or jump. A new etcd has revision 1.
+	// Revision is that of the latest change, jump or skip. A new etcd has revision 1.
 	Revision int64
 	// Floor is the revision of the latest compaction. As in etcd, it is -1 before the first.
 	Floor int64
@@ -24,9 +24,10 @@ type Head struct {
 	Stamp Stamp
 	// Era differs after each jump, and between namespaces that have had the same name. The record at a position never
 	// changes within an era, so a cache of changes must be keyed by both.
-	Era   uint64
+	Era uint64
+	// Jumps counts the jumps and the skips.
 	Jumps uint64
-	// Ahead says that the latest jump has gone beyond the clock (E4).
+	// Ahead says that the latest jump or skip has gone beyond the clock (E4).
 	Ahead bool
 
 	// TimerMs is when the timer of lease 0 is due, or zero if it is not set.

@@ -61,6 +61,7 @@ const (
 	entryTag      = 'k'
 	leaseTag      = 'l'
 	changeTag     = 'r'
+	skipsTag      = 's'
 	timerTag      = 't'
 	// headMark follows changeTag in the head's key, so that a scan of the changes ends with the head.
 	headMark = 0xff
@@ -78,6 +79,9 @@ func (p Prefix) All() (start, end []byte) { return slices.Clone(p), p.key(0xff, 
 
 // Head returns the key of the [Head], which is also the key of every command.
 func (p Prefix) Head() []byte { return append(p.key(changeTag, 1), headMark) }
+
+// Skips returns the key of the [Skips].
+func (p Prefix) Skips() []byte { return p.key(skipsTag, 0) }
 
 // Entry returns the key of a key's [Entry]. A key that is too long to exist is cut, to a length at which it still cannot
 // exist and keeps its order among those that can.

@@ -76,4 +76,7 @@ const (
 	// jumpDistance is the number of lost revisions that a jump allows for if it cannot rely on the clock.
 	jumpDistance        = 1 << 30
 	maxMissedRecoveries = 1 << 16
+	// A skip that cannot rely on the clock goes one to two times skipDistance. A jump thus passes one that was lost.
+	skipDistance = 1 << 28
+	maxSkips     = 64
 )

@@ -8,7 +8,7 @@ import (
 // Outcome is the result of a [Command]. It holds no keys or values, so it fits a session. [Txn.Steps] says where the
 // router finds those.
 type Outcome struct {
-	// Refusal is zero if the command has run. Otherwise it has changed nothing, apart from a jump.
+	// Refusal is zero if the command has run. Otherwise it has changed nothing, apart from a jump or a skip.
 	Refusal Refusal
 	// Revision is the etcd's revision after the command, even after a refusal. It is zero without a readable head.
 	Revision int64

@@ -29,8 +29,8 @@ type shard struct {
 	// sorted has, for each kind of record, the keys that have ever existed.
 	sorted map[byte][]string
 
-	version, recoveries, nowMs uint64
-	readOnly, walking          bool
+	version, recoveries, coldStart, nowMs uint64
+	readOnly, walking                     bool
 	// trusting allows an Insert of an existing key, which damaged records can cause.
 	trusting      bool
 	reads, writes int
@@ -85,7 +85,7 @@ func (s *shard) Walk(start, end []byte, visit func(key, value []byte) bool) erro
 }
 
 func (s *shard) scan(start, end []byte, visit func(string, etcd.Record) bool) {
-	for _, tag := range []byte("aklrt") {
+	for _, tag := range []byte("aklrst") {
 		keys := s.sorted[tag]
 		at, _ := slices.BinarySearch(keys, string(start))
 		for ; at < len(keys) && keys[at] < string(end); at++ {
@@ -132,6 +132,7 @@ func (s *shard) Delete(key []byte) error {
 
 func (s *shard) NextVersion() uint64 { return s.version + 1 }
 func (s *shard) Recoveries() uint64  { return s.recoveries }
+func (s *shard) ColdStart() uint64   { return s.coldStart }
 func (s *shard) Now() uint64         { return s.nowMs }
 func (s *shard) ReadOnly() bool      { return s.readOnly }
 

@@ -74,6 +74,8 @@ func (c *conversation) say(request string) string {
 	case "head":
 		h := c.head()
 		return fmt.Sprintf("revision %d, floor %d, horizon %d, jumps %d", h.Revision, h.Floor, h.Horizon, h.Jumps)
+	case "skips":
+		return fmt.Sprint(must(etcd.DecodeSkips(c.records[string(prefix.Skips())].Value)))
 	case "events":
 		var events []string
 		for _, e := range c.events(c.number()) {
@@ -107,6 +109,9 @@ func (c *conversation) disturb(verb string) {
 		c.readOnly = c.word() == "on"
 	case "recover":
 		c.recoveries++
+	case "cold-start":
+		c.version += 1000
+		c.coldStart = c.version
 	case "backup":
 		c.backup = maps.Clone(c.records)
 	case "restore":
@@ -149,6 +154,8 @@ func nameOf(record string) string {
 	switch tag {
 	case 'r':
 		return "head"
+	case 's':
+		return "skips"
 	case 'k':
 		return "k/" + rest
 	case 'a':

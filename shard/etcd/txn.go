@@ -105,8 +105,14 @@ func (x *transaction) check(op *Op) error {
 		return FutureRevision
 	case op.Revision < x.m.head.Floor:
 		return Compacted
+	case x.m.records.ColdStart() == 0:
+		return nil
 	}
-	return nil
+	skips, err := x.m.skips()
+	if skips.Lacks(op.Revision) {
+		return Compacted
+	}
+	return err
 }
 
 func (x *transaction) checkPut(op *Op) error {

@@ -14,8 +14,9 @@ import (
 
 const (
 	// AncestryFormat is the first byte of an encoded Ancestry. These uvarints follow: recoveries, base, forgotten, the
-	// number of writers, the three fields of each, and standbySwitches unless that is zero.
-	AncestryFormat = 1
+	// number of writers, the three fields of each, and standbySwitches unless that is zero. Format 2 is written after
+	// a cold start, and has coldStart before those.
+	AncestryFormat = 2
 	// maxWriters bounds an Ancestry. A store that leads again adds no writer, unless it has restarted.
 	maxWriters = 64
 )
@@ -38,6 +39,8 @@ type Ancestry struct {
 	recoveries uint64
 	// standbySwitches counts how often the shard has become a standby's, or has ceased to be one.
 	standbySwitches uint64
+	// coldStart is the version to which the last cold start has taken the shard, or zero.
+	coldStart uint64
 }
 
 // writer is one run of a store that has led one generation of the shard.
@@ -144,6 +147,20 @@ func (m *Machine) standbySwitches() uint64 {
 	return 0
 }
 
+// noteColdStart makes the shard's etcds skip at their next command (E10).
+func (m *Machine) noteColdStart() {
+	next := *m.feed.Ancestry
+	next.coldStart = m.state.Version()
+	m.feed.Ancestry, m.feed.ancestryChanged = &next, true
+}
+
+func (m *Machine) lastColdStart() uint64 {
+	if a := m.feed.Ancestry; a != nil {
+		return a.coldStart
+	}
+	return 0
+}
+
 // extendAncestry notes the entry that has just been applied, which found the versions at "before". A leader becomes a
 // writer only when it changes the version or begins a generation, so elections leave the position of an idle shard alone.
 // The entry that has raised the level has no history ID, and the next one takes its place.
@@ -204,7 +221,10 @@ func (a *Ancestry) encode() []byte {
 	if a.standbySwitches > 0 {
 		fields = append(fields, a.standbySwitches)
 	}
-	b := []byte{AncestryFormat}
+	b := []byte{1}
+	if a.coldStart != 0 {
+		b = binary.AppendUvarint([]byte{AncestryFormat}, a.coldStart)
+	}
 	for _, v := range fields {
 		b = binary.AppendUvarint(b, v)
 	}
@@ -220,7 +240,11 @@ func readAncestry(view getter) (*Ancestry, error) {
 		return nil, fmt.Errorf("ancestry: %w", err)
 	}
 	r := parser{rest: b[1:]}
-	a := &Ancestry{recoveries: r.uvarint(), base: r.uvarint(), forgotten: r.uvarint()}
+	a := &Ancestry{}
+	if b[0] > 1 {
+		a.coldStart = r.uvarint()
+	}
+	a.recoveries, a.base, a.forgotten = r.uvarint(), r.uvarint(), r.uvarint()
 	for n := r.uvarint(); n > 0 && !r.short; n-- {
 		a.writers = append(a.writers, writer{uint32(r.uvarint()), uint32(r.uvarint()), r.uvarint()})
 	}

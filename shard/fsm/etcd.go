@@ -193,5 +193,6 @@ func (r *etcdRecords) write(c effect.Change) error {
 
 func (r *etcdRecords) NextVersion() uint64 { return r.m.state.Version() + 1 }
 func (r *etcdRecords) Recoveries() uint64  { return r.m.Recoveries() + r.m.standbySwitches() }
+func (r *etcdRecords) ColdStart() uint64   { return r.m.lastColdStart() }
 func (r *etcdRecords) Now() uint64         { return r.m.state.Time }
-func (r *etcdRecords) ReadOnly() bool      { return r.readOnly }
+func (r *etcdRecords) ReadOnly() bool      { return r.readOnly || r.refusesWrites }

@@ -301,6 +301,9 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	m.sessions.writes, m.sessions.level = h.Count, m.state.Level
 	m.evaluator.Work, m.bytesReturned, m.overlay.keptBytes = 0, 0, 0
 	if err == nil {
+		if h.ColdStart && m.state.Level >= level.ColdStarts {
+			m.startCold(h)
+		}
 		m.noteEntryTime(h.Time)
 		m.state.Time = max(m.state.Time, h.Time)
 		m.thawLapsed()

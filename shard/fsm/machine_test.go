@@ -30,8 +30,9 @@ type harness struct {
 	run   Run
 	index uint64
 	now   uint64 // the time of the next entry
-	// historyID is that of the next entry.
+	// historyID and coldStart are those of the next entry.
 	historyID uint32
+	coldStart bool
 }
 
 // emptySpace is a space of its own with nothing in it.
@@ -76,7 +77,8 @@ func (h *harness) endEntry() {
 		return
 	}
 	h.index++
-	data := EncodeEntry(command.Header{Proposer: 1, First: h.index, Time: h.now, Count: len(h.entry), HistoryID: h.historyID}, h.entry, 0)
+	header := command.Header{Proposer: 1, First: h.index, Time: h.now, Count: len(h.entry), HistoryID: h.historyID, ColdStart: h.coldStart}
+	data := EncodeEntry(header, h.entry, 0)
 	h.run.Entries = append(h.run.Entries, raftmsg.Entry{Index: h.index, Term: 1, Data: data}.Raft())
 	h.run.Bound = append(h.run.Bound, Bound{Index: h.index, Proposals: h.entry})
 	h.entry = nil

@@ -54,9 +54,8 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	return out, nil
 }
 
-// raiseVersion makes all later writes get versions above "floor". Call it only for a command that is alone in its log
-// entry. The versions within one entry must be consecutive, because the recording of writes for watches relies on
-// that.
+// raiseVersion makes all later writes get versions above "floor". Call it only before the first write of a log entry.
+// The versions within one entry must be consecutive, because the recording of writes for watches relies on that.
 func (m *Machine) raiseVersion(floor uint64) {
 	if floor <= m.state.Version() {
 		return

@@ -45,6 +45,8 @@ type recorder struct {
 	log   []recordedEntry
 	// aheadMs is added to the time of the next entry.
 	aheadMs uint64
+	// coldStart is that of the next entry.
+	coldStart bool
 }
 
 func (r *recorder) now() uint64 { return max(r.machine.State().Time, createdMs) }
@@ -55,7 +57,7 @@ func (r *recorder) nextID() uint64 { return uint64(len(r.log) + 1) }
 // propose puts the commands into one entry.
 func (r *recorder) propose(commands ...command.Command) {
 	r.t.Helper()
-	h := command.Header{Proposer: 1, First: r.nextID() << 10, Time: r.now() + 1 + r.aheadMs, Count: len(commands)}
+	h := command.Header{Proposer: 1, First: r.nextID() << 10, Time: r.now() + 1 + r.aheadMs, Count: len(commands), ColdStart: r.coldStart}
 	if r.machine.State().Level >= past.Ancestry {
 		h.HistoryID = 0xabc
 	}
@@ -67,7 +69,7 @@ func (r *recorder) propose(commands ...command.Command) {
 	data := fsm.EncodeEntry(h, proposals, 0)
 	outcomes, digest := r.apply(data)
 	r.t.Logf("entry %d: %.400s", r.nextID(), describe(data, outcomes))
-	r.log, r.aheadMs = append(r.log, recordedEntry{data, digest}), 0
+	r.log, r.aheadMs, r.coldStart = append(r.log, recordedEntry{data, digest}), 0, false
 }
 
 // send gives each command a session, which stores its outcome, and an entry of its own.

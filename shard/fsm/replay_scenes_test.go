@@ -29,6 +29,9 @@ func (r *recorder) playScenes() {
 	r.playCollections()
 	r.playLoads()
 	r.playNamespaces()
+	if r.level >= level.ColdStarts {
+		r.playColdStart()
+	}
 	r.playWrongClocks()
 	r.playUpkeep()
 	if r.level >= level.Flushes {
@@ -198,6 +201,12 @@ func (r *recorder) playNamespaces() {
 	} {
 		r.send(command.Command{Kind: command.Etcd, Key: etcd.Prefix(keyspace.EtcdPrefix("config")).Head(), Value: c.Encode()})
 	}
+}
+
+func (r *recorder) playColdStart() {
+	c := etcd.Command{Kind: etcd.Transact, Txn: etcd.Txn{Then: []etcd.Op{{Kind: etcd.Put, Span: etcd.Span{Key: []byte("k")}}}}}
+	r.coldStart = true
+	r.propose(put("cold", "1"), command.Command{Kind: command.Etcd, Key: etcd.Prefix(keyspace.EtcdPrefix("config")).Head(), Value: c.Encode()})
 }
 
 func (r *recorder) playWrongClocks() {

@@ -1,7 +1,10 @@
 package fsm
 
 import (
+	"cmp"
+
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
@@ -18,6 +21,10 @@ const (
 	// minGenerationGap is the minimum number of versions that a shard skips when a recovery starts a new generation.
 	// If the recovery has lost no more writes than this, their versions are not reused.
 	minGenerationGap = 1 << 26
+	// maxClockVersion is the highest version to which a clock takes a cold start. It leaves room for writes below 2^53.
+	maxClockVersion = 1<<53 - 1<<48
+	// maxBlindStepMs bounds the step of a cold start whose clock cannot be right.
+	maxBlindStepMs = 60 * 60 * 1000
 )
 
 // NewState returns the state of an empty shard that is created at the given feature level. The argument atMs is the
@@ -49,6 +56,30 @@ func (s State) InGeneration(generation uint32) State {
 	return s
 }
 
+// startCold raises the versions above all that the shard may have had after this state, in a history that was lost (R97).
+// It precedes the entry's commands, and the change of the shard's time.
+func (m *Machine) startCold(h command.Header) {
+	before := m.state.counter()
+	m.raiseVersion(m.state.versionAfterColdStart(h.Time))
+	m.extendAncestry(h.HistoryID, before)
+	m.noteColdStart()
+}
+
+// versionAfterColdStart is where a new shard would start. A shard that is ahead of that, as after a recovery, keeps its
+// lead. So a later return to the same copy always starts higher, by more than the shard could write in between.
+//
+// A clock that is behind the shard's time, or too far ahead, gives no such order. The step still depends on it, so
+// that two returns differ.
+func (s *State) versionAfterColdStart(nowMs uint64) uint64 {
+	lastMs := cmp.Or(s.Time, nowMs)
+	passedMs := max(nowMs, lastMs) - min(nowMs, lastMs)
+	byClock := max(versionAt(nowMs), s.Version()+passedMs*1000)
+	if nowMs >= lastMs && byClock <= maxClockVersion {
+		return byClock
+	}
+	return s.Version() + passedMs%maxBlindStepMs*1000
+}
+
 // Version returns the version of the newest write.
 func (s *State) Version() uint64 {
 	if s.VersionBase == 0 {
@@ -57,8 +88,8 @@ func (s *State) Version() uint64 {
 	return s.VersionBase + s.Sequence
 }
 
-// versionCounter is a version as the sum of its two parts. Only a recovery or a command that raises the versions
-// changes the base.
+// versionCounter is a version as the sum of its two parts. Only a recovery, a cold start or a command that raises
+// the versions changes the base.
 type versionCounter struct{ base, sequence uint64 }
 
 func (s *State) counter() versionCounter { return versionCounter{s.Version() - s.Sequence, s.Sequence} }

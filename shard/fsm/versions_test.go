@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/internal/past"
 )
 
@@ -57,5 +58,60 @@ func TestAReplicaThatSkippedAGenerationGetsTheSameVersions(t *testing.T) {
 		if stepwise, direct := s.InGeneration(2).InGeneration(3), s.InGeneration(3); stepwise != direct {
 			t.Errorf("at an age of %d ms: %+v and %+v", ageMs, stepwise, direct)
 		}
+	}
+}
+
+func TestEachReturnToACopyStartsAboveTheLostVersions(t *testing.T) {
+	usual := NewState(1, level.Newest, createdMs)
+	usual.Time, usual.Sequence = createdMs+1000, 500
+	firstLevel, ahead := usual, usual
+	firstLevel.VersionBase = 0
+	ahead.VersionBase = versionAt(createdMs + 365*dayMs)
+	for name, copied := range map[string]State{
+		"a usual shard": usual, "a recovered one": usual.InGeneration(2), "one of the first level": firstLevel,
+		"one that a wrong clock has raised": ahead, "one without an entry": NewState(1, level.Newest, createdMs),
+	} {
+		lost := copied.Version() + 1_000_000
+		for nowMs := uint64(createdMs + 3000); nowMs < createdMs+9000; nowMs += 2000 {
+			start := copied.versionAfterColdStart(nowMs)
+			if start <= lost {
+				t.Errorf("%s starts at %d, and has lost %d", name, start, lost)
+			}
+			lost = start + 1_000_000
+		}
+	}
+}
+
+func TestAColdStartAtAWrongClockTakesASmallStepOfItsOwn(t *testing.T) {
+	s := NewState(1, level.Newest, createdMs)
+	s.Time = createdMs
+	seen := map[uint64]bool{s.Version(): true}
+	for _, nowMs := range []uint64{20_000, 21_000, createdMs - 5, createdMs + 100*365*dayMs + 7} {
+		got := s.versionAfterColdStart(nowMs)
+		if seen[got] || got < s.Version() || got > s.Version()+maxBlindStepMs*1000 {
+			t.Errorf("at %d the version goes from %d to %d, after %v", nowMs, s.Version(), got, seen)
+		}
+		seen[got] = true
+	}
+}
+
+func TestAColdStartPrecedesItsWritesAndIsNoRecovery(t *testing.T) {
+	h := ancestryHarness(t)
+	h.machine.state.Level = level.ColdStarts
+	h.lead(1, anyPut)
+	before := h.position()
+	h = h.child()
+	h.now, h.historyID, h.coldStart = createdMs, 2, true
+	if got, want := h.applyAlone(anyPut).Version, h.machine.lastColdStart()+1; got != want || got < versionAt(createdMs) {
+		t.Errorf("the write has version %d, want %d", got, want)
+	}
+	h.commit()
+	h.reopen(0)
+	lost := &kvpb.FeedPosition{Generation: before.Generation, HistoryId: before.HistoryId, Version: before.Version + 1}
+	if !h.continues(before) || h.continues(lost) {
+		t.Errorf("the last position is continued: %v, and a lost one: %v", h.continues(before), h.continues(lost))
+	}
+	if h.machine.Recoveries() != 0 || h.machine.lastColdStart() == 0 {
+		t.Errorf("after a restart the ancestry is %+v", h.machine.History().Ancestry)
 	}
 }

@@ -35,6 +35,8 @@ type Shard struct {
 	longReplies []collection.Reply
 	// freezeID is that of the current request.
 	freezeID uint64
+	// cold makes the next entry a cold start.
+	cold bool
 }
 
 // New returns an empty shard at the newest feature level.
@@ -159,7 +161,8 @@ func (s *Shard) getChunkedHead(key []byte, head keys.Record, nowMs uint64) *kvpb
 func (s *Shard) Apply(c command.Command, nowMs uint64) effect.Outcome {
 	index := s.machine.State().Applied.Index + 1
 	proposals := []*fsm.Proposal{{Command: c}}
-	data := fsm.EncodeEntry(command.Header{Proposer: 1, First: index, Time: nowMs, Count: 1}, proposals, c.Size())
+	data := fsm.EncodeEntry(command.Header{Proposer: 1, First: index, Time: nowMs, Count: 1, ColdStart: s.cold}, proposals, c.Size())
+	s.cold = false
 	run := fsm.Run{Entries: raftmsg.Entries{{Index: index, Term: 1, Data: data}}.Raft(), Bound: []fsm.Bound{{Index: index, Proposals: proposals}}}
 	invariant.NoError(s.machine.Apply(&run), "apply the entry")
 

@@ -47,3 +47,10 @@ func (s *Shard) Recover() {
 	s.machine = fsm.NewMachine(s.id, 0, s.view, state.InGeneration(state.Generation+1), fsm.Configuration{})
 	invariant.NoError(s.machine.Load(), "load the shard")
 }
+
+// StartCold makes the next entry a cold start, as after a restart of all voters.
+func (s *Store) StartCold() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.shard.cold = true
+}

@@ -114,7 +114,7 @@ func (c *followedCluster) presentToken() (token string) {
 }
 
 // snapshotMachines copies the directories of the placement driver and all stores as of one moment. The result starts all
-// processes on those copies.
+// processes on those copies, as often as it is called.
 func (c *cluster) snapshotMachines(stopped bool) (revert func()) {
 	machines := append([]*process{c.pd}, c.stores...)
 	for _, p := range machines {
@@ -138,7 +138,7 @@ func (c *cluster) snapshotMachines(stopped bool) (revert func()) {
 	return func() {
 		killAll(c.all()...)
 		for _, p := range machines {
-			if err := errors.Join(os.RemoveAll(p.dataDir), os.RemoveAll(p.logDir), os.Rename(p.dataDir+"-copy", p.dataDir)); err != nil {
+			if err := errors.Join(os.RemoveAll(p.dataDir), os.RemoveAll(p.logDir), os.CopyFS(p.dataDir, os.DirFS(p.dataDir+"-copy"))); err != nil {
 				c.t.Fatal(err)
 			}
 		}

@@ -30,6 +30,8 @@ type etcdRun struct {
 	clients []*protocols.Etcd // one for each entry
 	// shard is the etcd's shard at the end of the previous round.
 	shard *metapb.Shard
+	// boots is the sum of the stores' boot numbers at that time.
+	boots uint64
 	// restored is set by a fault that has restored the etcd in this round.
 	restored bool
 
@@ -54,6 +56,9 @@ func startEtcd(ctx context.Context, c *cluster) (*etcdRun, error) {
 	}
 	e := &etcdRun{cluster: c, checker: verdict.NewEtcd(revision), writes: counts{}}
 	if e.shard, err = c.etcdShard(ctx); err != nil {
+		return nil, err
+	}
+	if e.boots, err = c.sumOfBoots(ctx); err != nil {
 		return nil, err
 	}
 	for _, p := range c.entries() {
@@ -103,6 +108,19 @@ func (e *etcdRun) causeOfJump(now *metapb.Shard) verdict.Cause {
 		return verdict.PossibleCause
 	}
 	return verdict.CertainCause
+}
+
+func (c *cluster) sumOfBoots(ctx context.Context) (sum uint64, _ error) {
+	pd := c.placement()
+	defer pd.Close()
+	err := launch.Await(ctx, mendTakes, func(ctx context.Context) error {
+		list, err := pd.ListStores(ctx)
+		for _, s := range list.GetStores() {
+			sum += s.Store.Boot
+		}
+		return err
+	})
+	return sum, err
 }
 
 func (c *cluster) etcdShard(ctx context.Context) (*metapb.Shard, error) {

@@ -161,7 +161,13 @@ func (n *etcdRound) check(ctx context.Context, lossy bool) error {
 	if err != nil {
 		return err
 	}
-	jumped, err := n.checker.EndPeriod(verdict.Period{Jump: n.causeOfJump(shard), Restored: n.restored, Lossy: lossy, Skewed: c.config.has(ofClocks)})
+	boots, err := c.sumOfBoots(ctx)
+	if err != nil {
+		return err
+	}
+	jumped, err := n.checker.EndPeriod(verdict.Period{
+		Jump: n.causeOfJump(shard), Restored: n.restored, Lossy: lossy, Skewed: c.config.has(ofClocks), Restarted: boots != n.boots,
+	})
 	if err != nil {
 		return Found{fmt.Sprintf("the etcd: %v; it was in generation %d of shard %d, and is in generation %d of shard %d",
 			err, n.shard.Generation, n.shard.Id, shard.Generation, shard.Id)}
@@ -169,7 +175,7 @@ func (n *etcdRound) check(ctx context.Context, lossy bool) error {
 	if jumped {
 		n.jumps++
 	}
-	n.shard, n.restored = shard, false
+	n.shard, n.boots, n.restored = shard, boots, false
 	return nil
 }
 

@@ -44,6 +44,7 @@ type Etcd struct {
 	jump      string
 	compacted bool
 	broken    error                // why a watch has ended, other than by a compaction
+	passed    error                // set if a watch has passed a skip
 	leased    map[string]time.Time // until when each key's lease must last
 	early     error
 }
@@ -88,7 +89,10 @@ func (e *Etcd) Wrote(before int64, c Change) {
 func (e *Etcd) Event(after int64, c Change, now time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if c.Revision != after+1 {
+	_, missed := e.changes[after+1]
+	if c.Revision > after+leastJump && !missed {
+		e.passed = fmt.Errorf("a watch gets revision %d after %d, and no store has restarted", c.Revision, after)
+	} else if c.Revision != after+1 {
 		e.fail("a watch gets revision %d after %d", c.Revision, after)
 	}
 	e.note(c)
@@ -137,6 +141,8 @@ type Period struct {
 	Jump Cause
 	// Restored excuses the end of a watch. Lossy, for lost writes, and Skewed, for wrong clocks, excuse that of a lease.
 	Restored, Lossy, Skewed bool
+	// Restarted says that a store has restarted. Like a step of its clock, that can make the etcd skip revisions.
+	Restarted bool
 }
 
 // EndPeriod judges a period, and reports whether the revision has jumped in it. A reply must have been noted since its faults.
@@ -144,8 +150,13 @@ func (e *Etcd) EndPeriod(p Period) (jumped bool, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	jumped, err = e.jump != "", e.violation
+	maySkip := p.Restarted || p.Skewed
 	switch {
-	case jumped && p.Jump == NoCause:
+	case e.passed != nil && !maySkip:
+		err = errors.Join(err, e.passed)
+	case e.compacted && p.Jump == NoCause && maySkip:
+		err = errors.Join(err, errors.New("a watch has ended as compacted without a recovery or restore"))
+	case jumped && p.Jump == NoCause && !maySkip:
 		err = errors.Join(err, fmt.Errorf("the revision jumps %s without a recovery or restore", e.jump))
 	case !jumped && p.Jump == CertainCause:
 		err = errors.Join(err, fmt.Errorf("the revision is %d, and has not jumped after a recovery or restore", e.highest))
@@ -158,7 +169,7 @@ func (e *Etcd) EndPeriod(p Period) (jumped bool, err error) {
 	if !p.Lossy && !p.Skewed {
 		err = errors.Join(err, e.early)
 	}
-	e.jump, e.compacted, e.broken, e.early = "", false, nil, nil
+	e.jump, e.compacted, e.broken, e.passed, e.early = "", false, nil, nil, nil
 	clear(e.leased)
 	return jumped, err
 }

@@ -45,7 +45,7 @@ func (v *etcdView) String() string {
 	text := fmt.Sprintf("revision %d, history of %v from revision %d, %s, %s",
 		v.Revision, time.Duration(v.HistoryMs)*time.Millisecond, max(1, v.Floor), plural.Of(v.Leases, "lease"), plural.Choose(v.Watches, "watch", "watches"))
 	if v.Jumps > 0 {
-		text += ", " + plural.Of(v.Jumps, "jump") + " after a restore or recovery"
+		text += ", " + plural.Of(v.Jumps, "jump") + " after a restore, recovery or restart"
 	}
 	return text
 }

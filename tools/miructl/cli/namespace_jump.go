@@ -23,8 +23,9 @@ func newNamespaceJump(e *env) *cobra.Command {
 		Long: `Raise an etcd's revision above all that it may have lost, and compact its history.
 Keys stay as they are, leases get their whole TTL again, and watchers list again.
 
-Run it after all machines have returned to their snapshots in place. A restore,
-a recovery and a promotion cause the jump by themselves.`,
+Run it only after all machines have returned to snapshots that include their
+memory, or that were taken below feature level 16. In all other cases the
+revision rises by itself.`,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if all == (len(names) > 0) {
 				return exit.Misuse(errors.New("give either the names of namespaces or --all"))

@@ -18,6 +18,7 @@
 //	the metrics of calls; what miructl top shows      metrics.go; load.go
 //	the requests to the stores                        cluster.go
 //	the head, its stamp; sending a command            space.go
+//	what clients get at a skipped revision            space_skips.go
 //	the compaction at a full quota; costly commands   space_quota.go
 //	a tenant's shares; the wait for a rate quota      space_shares.go
 //	which of etcd's errors a client gets              errors.go

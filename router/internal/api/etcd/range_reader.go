@@ -93,7 +93,7 @@ func (r *reader) boundOf(revision int64) (core.Position, error) {
 		return core.Position{}, rpctypes.ErrGRPCFutureRev
 	case revision <= 0:
 		return core.After(r.head.Revision), nil
-	case revision < r.head.Floor:
+	case r.head.isCompacted(revision):
 		return core.Position{}, rpctypes.ErrGRPCCompacted
 	}
 	return core.After(revision), nil

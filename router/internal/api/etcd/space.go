@@ -75,7 +75,7 @@ type spaceID struct {
 // in the route's present generation, and the head is not older than that command. Otherwise it sends the empty command.
 //
 // A return of all stores to an earlier state leaves the stamp right. So each command also carries the latest revision that this
-// router has seen, and a head below that is not accepted either.
+// router has seen, and a head that lacks it is not accepted either.
 type space struct {
 	*spaces
 	shares
@@ -87,6 +87,7 @@ type space struct {
 
 	stamped atomic.Pointer[stampCheck]
 	seen    seenHead
+	skips   atomic.Pointer[knownSkips]
 	// stamping is held while the empty command is under way, so that concurrent reads send only one.
 	stamping chan struct{}
 	// relieving is set from a compaction for a full quota until the next is due.
@@ -126,6 +127,7 @@ type head struct {
 
 	// version is that of its record.
 	version uint64
+	skips   core.Skips
 }
 
 func (s *space) route() Route { return s.cluster.Route(s.headKey) }
@@ -195,7 +197,12 @@ func (s *space) checkHead(ctx context.Context, value []byte, version uint64, see
 	}
 	checked := s.stamped.Load()
 	stamped := h.Stamp.Version == version && s.isPresent(checked) && h.Revision >= checked.revision
-	if stamped && !seen.IsLost(&h.Head) {
+	if stamped {
+		if h.skips, err = s.skipsOf(ctx, &h.Head); err != nil {
+			return h, false, err
+		}
+	}
+	if stamped && !seen.IsLost(&h.Head, h.skips) {
 		s.seen.note(h.Revision, version)
 		return h, true, nil
 	}

@@ -128,12 +128,12 @@ func (s *space) shortenHistory(ctx context.Context) (left bool, _ error) {
 }
 
 // revisionAt returns the latest revision up to a time, or the floor. Each revision above the floor has a first change,
-// apart from the one with which the etcd began.
+// apart from the one with which the etcd began, and those of skips.
 func (s *space) revisionAt(ctx context.Context, h head, timeMs uint64) (int64, error) {
 	low, high := max(h.Floor, 1), h.Revision
 	for low < high {
 		middle := high - (high-low)/2
-		found, err := s.changes(ctx, h, []core.Position{{Revision: middle}})
+		found, err := s.changes(ctx, h, []core.Position{{Revision: h.skips.LastChange(middle)}})
 		if err != nil {
 			return 0, err
 		}

@@ -173,7 +173,7 @@ func (r *reader) choose(t *core.Txn, out *core.Outcome) (err error) {
 			err = r.choose(op.Txn, out)
 		case op.Revision > r.head.Revision:
 			err = rpctypes.ErrGRPCFutureRev
-		case op.Revision != 0 && op.Revision < r.head.Floor:
+		case op.Revision != 0 && r.head.isCompacted(op.Revision):
 			err = rpctypes.ErrGRPCCompacted
 		}
 	}

@@ -90,8 +90,8 @@ type watch struct {
 	release func()
 	// floor is that of the time of its creation. Events up to there have no previous values.
 	floor int64
-	// firstProgress is the lowest revision that a notification of progress may have.
-	firstProgress                            int64
+	// start is the revision that the client has asked for, or zero. No notification of progress may have a lower one.
+	start                                    int64
 	noPut, noDelete, withPrevious, fragments bool
 
 	// The follower's lock guards these fields. The events that are yet to be sent lie in [next, end).

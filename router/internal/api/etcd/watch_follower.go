@@ -29,7 +29,9 @@ type follower struct {
 
 	mu sync.Mutex
 	// next is the first position that has not been read. All earlier changes have marked their watches.
-	next    core.Position
+	next core.Position
+	// head was read after the changes before "next".
+	head    *head
 	index   watchIndex
 	streams map[*watchStream]struct{}
 	// needLeader counts the streams that require a leader.
@@ -45,7 +47,7 @@ func startFollower(hub *watchHub, sp *space, at head) *follower {
 	ctx, stop := context.WithCancel(guard.Trusted(context.Background()))
 	f := &follower{
 		hub: hub, space: sp, stop: stop, urged: make(chan struct{}, 1), readingOld: make(chan struct{}, 1), events: keptEvents{namespace: sp.id.name},
-		next: core.After(at.Revision), index: newWatchIndex(), streams: map[*watchStream]struct{}{}, asking: map[*watchStream]struct{}{},
+		next: core.After(at.Revision), head: &at, index: newWatchIndex(), streams: map[*watchStream]struct{}{}, asking: map[*watchStream]struct{}{},
 	}
 	go f.follow(ctx, f.next, at.version)
 	go f.checkLeader(ctx)
@@ -66,7 +68,7 @@ func (f *follower) follow(ctx context.Context, from core.Position, seen uint64) 
 		switch {
 		case errors.Is(err, errEventsGone):
 			page.to = core.After(page.head.Revision)
-			f.skip(page.to)
+			f.skip(page.to, page.head)
 		case err != nil && !round.confirmed:
 			round.confirmed, scanNow = true, true
 			continue
@@ -156,15 +158,16 @@ func (f *follower) publish(page *eventPage) {
 	for _, c = range page.changes {
 		f.index.visit(c.Key, mark)
 	}
-	// A stream puts off a watch whose next event is in a revision that has not been read to its end.
-	if f.next.Sub > 0 {
+	// A stream puts off a watch whose next event is in a revision that has not been read to its end. A skip may end a
+	// watch that has no event.
+	if f.next.Sub > 0 || page.head.Jumps != f.head.Jumps {
 		f.wakeStreams()
 	}
-	f.next, f.publishedAt = page.to, time.Now()
+	f.next, f.head, f.publishedAt = page.to, new(page.head), time.Now()
 }
 
 // skip goes past changes that cannot be read any more. Each watch that needs them will find that out for itself.
-func (f *follower) skip(to core.Position) {
+func (f *follower) skip(to core.Position, h head) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.index.visitAll(func(w *watch) {
@@ -173,7 +176,7 @@ func (f *follower) skip(to core.Position) {
 		}
 	})
 	f.wakeStreams()
-	f.next = to
+	f.next, f.head = to, &h
 }
 
 // mark notes that a watch may have events in [from, to). It needs f.mu.

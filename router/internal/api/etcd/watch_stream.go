@@ -39,6 +39,8 @@ type watchStream struct {
 	rights   guard.Rights // under which the watches were last checked
 	// newest is the highest revision of any response so far. Progress is never reported below it.
 	newest int64
+	// checkedJumps is the number of jumps up to which no watch starts at a skipped revision.
+	checkedJumps uint64
 	// behind has the pending watches that need the store or more memory. The first is being served.
 	behind []*watch
 	// owing counts the watches with owesEvents.
@@ -109,7 +111,7 @@ func (s *watchStream) receive(ctx context.Context, requests chan<- watchRequest)
 		if r.GetCreateRequest() != nil {
 			ctx, tracked := s.server.track(ctx, "Watch", r.GetCreateRequest())
 			r.refusal = s.server.persist(ctx, call{name: "watch", keys: 1, bytes: proto.Size(r)}, func(ctx context.Context, _ *space) (err error) {
-				r.head, err = s.space.head(ctx)
+				r.head, err = s.space.headForWatch(ctx, r.GetCreateRequest().StartRevision)
 				return err
 			})
 			tracked.end(nil, r.refusal)
@@ -184,7 +186,7 @@ func (s *watchStream) create(r *pb.WatchCreateRequest, h head, release func()) e
 	w = &watch{
 		stream: s, id: s.chooseID(r.WatchId), keys: keys, floor: h.Floor, withPrevious: r.PrevKv, fragments: r.Fragment, wantsProgress: r.ProgressNotify,
 		noPut: slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT), noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
-		next: core.After(h.Revision), firstProgress: r.StartRevision, release: release,
+		next: core.After(h.Revision), start: r.StartRevision, release: release,
 	}
 	if r.StartRevision != 0 {
 		w.next = core.Position{Revision: r.StartRevision}
@@ -204,6 +206,10 @@ func (s *watchStream) create(r *pb.WatchCreateRequest, h head, release func()) e
 	if r.StartRevision != 0 && r.StartRevision < h.Floor {
 		return s.cancelCompacted(w, h.Floor, "")
 	}
+	if first := h.skips.FirstStart(w.start); first != w.start {
+		return s.cancelCompacted(w, first, "")
+	}
+	s.checkedJumps = min(s.checkedJumps, h.Jumps)
 	return nil
 }
 
@@ -261,7 +267,7 @@ func (s *watchStream) takeTurn(ctx context.Context) error {
 		return err
 	}
 	f.mu.Lock()
-	revision, progressDue, turn := f.revision(), s.progressDue, s.turn[:0]
+	revision, latest, progressDue, turn := f.revision(), f.head, s.progressDue, s.turn[:0]
 	s.progressDue = false
 	for _, w := range s.marked {
 		turn = append(turn, f.deliveryTo(w))
@@ -271,7 +277,9 @@ func (s *watchStream) takeTurn(ctx context.Context) error {
 	f.mu.Unlock()
 	s.turn = turn
 	defer clear(turn)
-
+	if err := s.cancelSkipped(latest); err != nil {
+		return err
+	}
 	for i := range turn {
 		d := &turn[i]
 		if d.watch.removed {
@@ -413,7 +421,7 @@ func (s *watchStream) reportProgress(revision int64, requested bool) error {
 	}
 	s.tickDue = false
 	for _, w := range s.watches {
-		if w.wantsProgress && !w.sentEvents && !w.owesEvents && revision >= w.firstProgress {
+		if w.wantsProgress && !w.sentEvents && !w.owesEvents && revision >= w.start {
 			if err := s.sendProgress(w.id, revision); err != nil {
 				return err
 			}
@@ -426,7 +434,7 @@ func (s *watchStream) reportProgress(revision int64, requested bool) error {
 // awaitsFuture reports whether a watch starts after the revision. etcd then ignores a request for progress.
 func (s *watchStream) awaitsFuture(revision int64) bool {
 	for _, w := range s.watches {
-		if revision < w.firstProgress {
+		if revision < w.start {
 			return true
 		}
 	}

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"strconv"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -27,8 +26,8 @@ type Checker struct {
 	histories  map[ident.ShardID][]*history
 	operations []*operation // operation number n is at index n-1
 	// A write's version is its sequence number in the shard plus an offset, fsm.State.VersionBase. versionBases holds
-	// all offsets that each shard's replicas have used.
-	versionBases map[ident.ShardID]map[uint64]bool
+	// all offsets that each shard's replicas have used, each with the lowest sequence number that may have it.
+	versionBases map[ident.ShardID]map[uint64]uint64
 	// transfers is set if the simulated clients also send transactions.
 	transfers    bool
 	splitLineage splitLineage
@@ -48,9 +47,8 @@ type history struct {
 	// proposals holds the proposal IDs in all log entries that leaders have sent, to check that no ID is used twice.
 	proposals map[proposalID]bool
 	keys      map[string]*keyHistory
-	// In this generation, a write's version is versionBase plus the write's sequence number. The field is nil until a
-	// replica has begun the generation.
-	versionBase *uint64
+	// versions has the shard's version by applied index. Unlike a mark, it changes with the generation.
+	versions map[uint64]uint64
 	// recoveries counts those of the shard and its ancestors, up to this generation.
 	recoveries int
 
@@ -92,14 +90,14 @@ type keyHistory struct {
 
 func newChecker(w *World) *Checker {
 	return &Checker{
-		world: w, histories: map[ident.ShardID][]*history{}, versionBases: map[ident.ShardID]map[uint64]bool{},
+		world: w, histories: map[ident.ShardID][]*history{}, versionBases: map[ident.ShardID]map[uint64]uint64{},
 		splitLineage: splitLineage{origins: map[ident.ShardID]*origin{}, children: map[ident.ShardID][]ident.ShardID{}},
 	}
 }
 
 func newHistory() *history {
 	return &history{
-		marks: map[uint64]mark{}, entries: map[entryID]entry{}, applied: map[uint64]appliedEntry{},
+		marks: map[uint64]mark{}, versions: map[uint64]uint64{}, entries: map[entryID]entry{}, applied: map[uint64]appliedEntry{},
 		leaders: map[uint64]ident.PeerID{}, proposals: map[proposalID]bool{}, keys: map[string]*keyHistory{},
 	}
 }
@@ -231,6 +229,7 @@ func (x *Checker) committed(n *node, t *touched) {
 		return
 	}
 	x.childApplied(p.shard, state.Applied.Index)
+	x.noteVersionBases(p, t.effects, state)
 	for i := range t.effects {
 		p.sequence++
 		x.checkEffect(n, p, &t.effects[i], state)
@@ -252,15 +251,7 @@ func (x *Checker) committed(n *node, t *touched) {
 func (x *Checker) checkState(n *node, id ident.ShardID, s fsm.State) {
 	h := x.historyIn(id, s.Generation)
 	x.world.checkState(s)
-	if x.versionBases[id] == nil {
-		x.versionBases[id] = map[uint64]bool{}
-	}
-	x.versionBases[id][s.VersionBase] = true
-	if s.Applied.Index > 0 && x.world.etcd == nil { // gates change the base in a run with an etcd
-		if h.versionBase = cmp.Or(h.versionBase, &s.VersionBase); *h.versionBase != s.VersionBase {
-			x.world.fail("shard %v: store %v counts versions from %d, another from %d", id, n.id, s.VersionBase, *h.versionBase)
-		}
-	}
+	x.checkVersion(n, id, h, s)
 	x.noteApplied(n, id, h, s.Applied)
 	x.noteStage(id, s)
 	is := mark{s.Applied.Term, s.Sequence, s.Time, s.Level, s.MajoritySync}

@@ -10,6 +10,7 @@ import (
 // This file checks an etcd by the writes of its records, and by the checker's own count of recoveries:
 //   - No revision is used twice, not even one that a recovery has lost.
 //   - The first write of the head after a recovery jumps. Otherwise only a requested jump does, whatever revision a client has seen.
+//     A skip keeps the era, and does not replace a jump.
 //   - A put takes effect once, only if its comparison holds, and at the revision that its outcome names.
 //   - A lease outlives its latest answered renewal by its TTL.
 //   - Trimming removes no value that a client may still read, and in the end all others.
@@ -58,11 +59,14 @@ func (x *etcdWorkload) checkHead(before, e *effect) {
 		return
 	}
 	was := decoded(x, before, etcd.DecodeHead)
-	switch recovered, jumped := e.recoveries != before.recoveries, is.Jumps != was.Jumps || is.Revision > was.Revision+1; {
+	skipped := is.Jumps != was.Jumps && is.Era == was.Era
+	switch recovered, jumped := e.recoveries != before.recoveries, !skipped && (is.Jumps != was.Jumps || is.Revision > was.Revision+1); {
 	case jumped != recovered && (recovered || !x.awaitsJump()):
 		x.fail("the etcd goes from revision %d to %d, and its shard was recovered in between: %v", was.Revision, is.Revision, recovered)
 	case jumped && is.Floor <= x.highest:
 		x.fail("the etcd jumps to revision %d, and has had %d", is.Floor, x.highest)
+	case skipped && is.Revision <= x.highest:
+		x.fail("the etcd skips to revision %d, and has had %d", is.Revision, x.highest)
 	case is.Revision < x.highest:
 		x.fail("the etcd goes back from revision %d to %d", x.highest, is.Revision)
 	case jumped:
@@ -178,7 +182,7 @@ func (x *etcdWorkload) checkAnswer(o *operation) {
 	k.shown = max(k.shown, at)
 }
 
-// leftover returns the first record that an idle etcd must get rid of, or "". Only the head, the present values and the
+// leftover returns the first record that an idle etcd must get rid of, or "". Only the head, the skips, the present values and the
 // events of the last revision may stay.
 func (x *etcdWorkload) leftover() (first string) {
 	h := x.checker.history(x.home())
@@ -186,7 +190,7 @@ func (x *etcdWorkload) leftover() (first string) {
 	start, end := x.prefix.Entries(etcd.Span{End: []byte{0}})
 	for key := range h.keys {
 		e := h.newest(key)
-		if e.deleted || !isEtcdKey(key) || x.prefix.IsHead([]byte(key)) {
+		if e.deleted || !isEtcdKey(key) || x.prefix.IsHead([]byte(key)) || key == string(x.prefix.Skips()) {
 			continue
 		}
 		stays := false

@@ -86,10 +86,10 @@ func (w *World) checkLevel(what string, l level.Level) {
 }
 
 // checkEntry checks that an entry is well formed, and that its header names exactly the feature level that its
-// commands and its history ID need (L2, L5).
+// commands and its other fields need (L2, L5).
 func (w *World) checkEntry(h command.Header, d command.Decoder) {
 	w.checkLevel("an entry", h.Level)
-	empty, _, _ := command.Decode(command.AppendHeader(nil, command.Header{HistoryID: h.HistoryID})) // A header alone is valid.
+	empty, _, _ := command.Decode(command.AppendHeader(nil, command.Header{HistoryID: h.HistoryID, ColdStart: h.ColdStart})) // A header alone is valid.
 	needed := empty.Level
 	for c := new(command.Command); d.Next(c); {
 		needed = max(needed, c.Level())
@@ -148,20 +148,4 @@ func (w *World) finishUpgrade() {
 	if !w.until(settleTimeout, func() bool { return w.releases.level == level.Newest }) {
 		w.fail("the level is not raised %v after the upgrade", settleTimeout)
 	}
-}
-
-// sequence converts a record's version into its sequence number, which is the write's position in the shard's
-// history. A version is that number plus an offset that depends on the generation. Versions therefore jump at a
-// recovery, and sequence numbers do not.
-func (x *Checker) sequence(id ident.ShardID, version uint64) uint64 {
-	// A version is a sequence number plus an offset ("base") that depends on the generation. Use the highest known
-	// offset that does not exceed this version. Start from the version's top 16 bits, which hold the offset in a
-	// shard that was created at the first feature level.
-	base := version &^ (1<<48 - 1)
-	for b := range x.versionBases[id] {
-		if b <= version {
-			base = max(base, b)
-		}
-	}
-	return version - base
 }

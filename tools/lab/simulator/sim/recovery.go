@@ -175,7 +175,8 @@ func (x *Checker) returnedSequence(h *history, o *operation) uint64 {
 // maps in which the checker tracks Raft messages.
 func (h *history) until(end, index uint64) *history {
 	next := &history{
-		effects: slices.Clone(h.effects[:end]), marks: maps.Clone(h.marks), keys: map[string]*keyHistory{},
+		versions: map[uint64]uint64{},
+		effects:  slices.Clone(h.effects[:end]), marks: maps.Clone(h.marks), keys: map[string]*keyHistory{},
 		entries: h.entries, leaders: h.leaders, proposals: h.proposals,
 		applied: maps.Clone(h.applied), settling: h.settling.recoveredAt(point{index, end}, h.marks[index].stage),
 	}

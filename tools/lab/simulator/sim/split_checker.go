@@ -83,7 +83,7 @@ func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fs
 		x.versionBases[child] = maps.Clone(x.versionBases[id])
 		first := newHistory()
 		first.marks[end.At.Index] = h.marks[end.At.Index]
-		first.versionBase = new(state.Version() - state.Sequence)
+		first.versions[end.At.Index] = state.Version()
 		first.settling = h.settling.recoveredAt(point{end.At.Index, state.Sequence}, state.MajoritySync)
 		first.inherit(o)
 		x.histories[child] = slices.Repeat([]*history{first}, int(o.record.Generation))

@@ -19,6 +19,8 @@ type tap struct {
 
 // progress records how far the replica in one engine space has applied its log.
 type progress struct {
+	versionBase uint64 // that of the last batch, or zero
+
 	shard    ident.ShardID // the replica's shard; 0 if no replica is known to own the space
 	sequence uint64
 	index    uint64
