@@ -42,7 +42,8 @@ func TestEndToEndTheRunbookRestoresTheWritesOfAKeptCopy(t *testing.T) {
 	c.expect("kept discard --yes 1 "+copies[0], 3, "no kept copy")
 	var output string
 	for _, name := range copies {
-		for _, command := range runbookCommands(t, "kept-copies.md") {
+		for _, step := range parseRunbook(deployed(t, "../docs/operations/kept-copies.md"), "Get the writes back") {
+			command := step.command
 			line := strings.NewReplacer("miructl", "", "shard-1.1", name, "/backups/kept", "@"+name).Replace(command)
 			got := miructl(t, "discard on store 2\n", c.router.addr, c.words(line)...)
 			if got.code != 0 {
