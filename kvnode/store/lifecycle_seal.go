@@ -36,7 +36,6 @@ type sealedReplica struct {
 	conf   fsm.Configuration
 	tail   logTail
 	damage *localpb.Damage
-	bytes  uint64 // the size of its data, by which a recovery decides how long it waits for a late store
 	// caughtUp is set once the replica has reached the next generation's base by fetching missing entries. Such a
 	// replica starts late, and has probably missed the first election. So it campaigns when it starts.
 	caughtUp bool
@@ -151,7 +150,7 @@ type writeSeal sealRequest
 
 func (e *writeSeal) execute(a *applier) bool {
 	h := e.replica
-	d := &sealedReplica{row: e.row, state: h.machine.State(), conf: h.machine.Configuration(), damage: e.damage, bytes: h.view.Size().Bytes}
+	d := &sealedReplica{row: e.row, state: h.machine.State(), conf: h.machine.Configuration(), damage: e.damage}
 	d.row.Space = uint32(h.machine.Space())
 	h.release()
 	d.setTail(e.tail)
@@ -240,7 +239,6 @@ func (s *Store) loadSealed(row *localpb.Replica, damage *localpb.Damage) (*seale
 		return nil, err
 	}
 	defer view.Release()
-	d.bytes = view.Size().Bytes
 	d.state, d.conf, err = fsm.Load(view)
 	// If the applied state is corrupt, treat the replica as empty, and note that it may have lost data.
 	if errors.Is(err, engine.ErrDamaged) {

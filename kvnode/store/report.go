@@ -144,7 +144,7 @@ func (d *sealedReplica) report() *pdpb.ReplicaReport {
 		Shard: d.row.Shard.Id, Peer: d.row.Peer, State: pdpb.ReplicaState_REPLICA_STATE_SEALED,
 		Reason:  fmt.Sprintf("generation %d has ended here", seal.Generation),
 		Epoch:   &metapb.Epoch{Generation: state.Generation, Version: d.row.Shard.Version},
-		Applied: state.Applied.Index, Commit: state.Applied.Index, ConfIndex: d.conf.Index, Peers: peers(&d.conf), Bytes: d.bytes,
+		Applied: state.Applied.Index, Commit: state.Applied.Index, ConfIndex: d.conf.Index, Peers: peers(&d.conf),
 		Sealed: &pdpb.SealReport{
 			Generation: seal.Generation, Attempt: seal.Attempt,
 			AppliedTerm: state.Applied.Term, MaxTerm: seal.MaxTerm, SomeVotesLost: d.damage.GetPowerLost(),

@@ -32,14 +32,6 @@ const (
 	maxEarlierLosses = 8
 )
 
-// These limits decide how long a recovery waits for a store that it does not need (recovery_majority.go).
-const (
-	// A shard waits a second for each lateStoreBytesPerSecond of its size, which is a quarter of the time that its
-	// snapshot takes at the default rate. docs/internals/recovery.md has the measurement.
-	lateStoreBytesPerSecond = 256 << 20
-	maxLateStoreWait        = 30 * time.Second
-)
-
 // These limits decide whether a replica is ready to acknowledge writes (readiness.go).
 const (
 	// applyWithin is how long a replica may take to apply a committed entry and report that. A slower replica does not

@@ -58,36 +58,21 @@ func (sh *shard) unaccounted(intact []sealReport) int {
 }
 
 // chooseByMajority plans a generation that starts from a [shard.majorityBase].
+//
+// It waits for a late store no longer than leases require. A store that comes later needs a snapshot only where it is
+// ahead of the base, which was so for 4 of 144 replicas in TestEndToEndALateStoreDelaysNoShardAndKeepsNoCopy.
 func (v *View) chooseByMajority(sh *shard, base sealReport, sealed []sealReport, missing []ident.StoreID, now time.Time) choice {
 	intact := sh.intact(sealed)
 	if why := findInconsistency(sh, base, intact); why != "" {
 		return choice{why: why}
 	}
-	waited := now.Sub(sh.lastSeal)
-	late := slices.DeleteFunc(slices.Clone(missing), func(id ident.StoreID) bool { return !v.mayReturnAhead(sh, id, now) })
-	switch {
-	case len(late) > 0 && waited < v.lateStoreWait(base.Bytes):
-		return choice{automatic: true, why: fmt.Sprintf("%s not reported, and the recovery goes on by itself within %s; no write is lost",
-			phrase.StoresHave(late), phrase.Duration(max(maxLateStoreWait, v.timing.Grace)))}
-	case len(intact) < len(sh.record.Stores) && waited < v.timing.Grace:
-		return choice{automatic: true, why: "the recovery goes on by itself as soon as any lease of the last leader has expired; no write is lost"}
+	if len(intact) < len(sh.record.Stores) && now.Sub(sh.lastSeal) < v.timing.Grace {
+		why := fmt.Sprintf("the recovery goes on by itself within %s, when any lease has expired; no write is lost", phrase.Duration(v.timing.Grace))
+		if len(missing) > 0 {
+			why = phrase.StoresHave(missing) + " not reported, and " + why
+		}
+		return choice{automatic: true, why: why}
 	}
 	f, why := v.formAt(sh, base, sealed, nil, now)
 	return choice{formation: f, why: why}
-}
-
-// mayReturnAhead reports whether a missing store may still arrive with entries beyond the base. It cannot if it is
-// gone for good, or if the shard went on without it before the outage.
-func (v *View) mayReturnAhead(sh *shard, id ident.StoreID, now time.Time) bool {
-	s := v.stores[id]
-	if s == nil || isRemoved(s.record) || v.successorOf(s, now) != nil {
-		return false
-	}
-	return s.lastReport.IsZero() || sh.lastLed.Sub(s.lastReport) <= v.timing.Disconnected
-}
-
-// lateStoreWait returns how long a shard of the given size waits for a store that it does not need. A store that comes
-// later and is ahead of the base needs a snapshot (R21), so the wait grows with the cost of that.
-func (v *View) lateStoreWait(bytes uint64) time.Duration {
-	return max(v.timing.Grace, min(time.Duration(bytes/lateStoreBytesPerSecond)*time.Second, maxLateStoreWait))
 }

@@ -138,41 +138,20 @@ func TestABaseFromBeforeAStoreLeftTheSetIsNotEnough(t *testing.T) {
 	w.wants([]uint64{next.Formation.BaseIndex, next.LeftAt}, []uint64{12, 0})
 }
 
-func TestTheWaitForALateStore(t *testing.T) {
-	for name, c := range map[string]struct {
-		bytes  uint64
-		before func(*world)
-		wait   time.Duration
-	}{
-		"a small shard":                {100 << 20, func(*world) {}, 3 * time.Second},
-		"a shard of 2 GiB":             {2 << 30, func(*world) {}, 8 * time.Second},
-		"a huge shard":                 {1 << 40, func(*world) {}, 30 * time.Second},
-		"all stores were down":         {1 << 40, func(w *world) { w.pass(time.Hour) }, 30 * time.Second},
-		"an empty store has its place": {1 << 40, func(w *world) { w.hearOnly(1, 2); w.startAtAddressOf3(3) }, 3 * time.Second},
-		"it was down before":           {1 << 40, func(w *world) { w.hearOnly(1, 2); w.shards[1].lastLed = w.now }, 3 * time.Second},
-		"it is removed": {
-			1 << 40, func(w *world) { w.ApplyStore(&metapb.Store{Id: 3, State: metapb.StoreState_STORE_STATE_REMOVED}, 100) }, 3 * time.Second,
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := sealedWorld(t)
-			c.before(w)
-			w.report(1, false, settled(1, 7, func(r *pdpb.ReplicaReport) { r.Bytes = c.bytes }))
-			w.report(2, false, settled(2, 6))
-			w.pass(c.wait - time.Millisecond)
-			if r := w.Inspect(w.now).Outage(1).Recovery; r.Next != nil || !r.Automatic {
-				t.Fatalf("just before the end of the wait: %+v", r)
-			}
-			w.pass(time.Millisecond)
-			w.wants(w.choose(w.shards[1], w.now).formation.GetBaseIndex(), uint64(7))
-		})
+func TestARecoveryWaitsForALateStoreOnlyUntilItsLeasesHaveExpired(t *testing.T) {
+	w := sealedWorld(t, settled(2, 7), settled(3, 6))
+	w.pass(w.timing.Grace - time.Millisecond)
+	if r := w.Inspect(w.now).Outage(1).Recovery; r.Next != nil || !r.Automatic {
+		t.Fatalf("just before the end of the wait: %+v", r)
 	}
+	w.pass(time.Millisecond)
+	w.wants(w.choose(w.shards[1], w.now).formation.GetBaseIndex(), uint64(7))
 }
 
 func TestALateStoreEndsTheWaitAtOnce(t *testing.T) {
-	w := sealedWorld(t, settled(1, 7, func(r *pdpb.ReplicaReport) { r.Bytes = 1 << 40 }), settled(2, 6))
-	w.pass(10 * time.Second)
-	w.wantsPart(w.choose(w.shards[1], w.now).why, "store 3 has not reported, and the recovery goes on by itself within 30 s")
+	w := sealedWorld(t, settled(1, 7), settled(2, 6))
+	w.pass(time.Second)
+	w.wantsPart(w.choose(w.shards[1], w.now).why, "store 3 has not reported, and the recovery goes on by itself within 3 s")
 	w.report(3, false, settled(3, 9))
 	w.wants(w.choose(w.shards[1], w.now).formation.GetBaseIndex(), uint64(9))
 }

@@ -97,13 +97,14 @@ func TestARecoveryNamesTheStoreThatItWaitsFor(t *testing.T) {
 
 func TestARecoveryThatGoesOnByItselfAsksForNothing(t *testing.T) {
 	w := recovering(t)
+	w.passWithLinks(6, reportedLinks{1: nil, 2: nil})
+	w.report(1, false, running(1, 1, 0, 0)) // so that its next seal is a new one
 	r := running(1, 1, 0, 0)
-	r.State, r.Applied, r.Bytes = pdpb.ReplicaState_REPLICA_STATE_SEALED, 6, 8<<30
+	r.State, r.Applied = pdpb.ReplicaState_REPLICA_STATE_SEALED, 6
 	r.Sealed = &pdpb.SealReport{Generation: 1, Attempt: 1, MajoritySync: metapb.MajoritySync_MAJORITY_SYNC_ON}
 	w.report(1, false, r)
-	w.passWithLinks(6, reportedLinks{1: nil, 2: nil})
 	w.wants(w.outage(1), "it has lost its majority, and is being recovered; 2 of 3 stores have stopped and reported their state; "+
-		"store 3 has not reported, and the recovery goes on by itself within 30 s; no write is lost")
+		"store 3 has not reported, and the recovery goes on by itself within 3 s, when any lease has expired; no write is lost")
 }
 
 func TestStoresThatAreOnlyCutOffFromTheDriverAreNoOutage(t *testing.T) {

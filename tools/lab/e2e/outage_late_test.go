@@ -18,9 +18,14 @@ import (
 func TestEndToEndALateStoreDelaysNoShardAndKeepsNoCopy(t *testing.T) {
 	skipIfShort(t)
 	const shards = 16
-	loads := []int{64}
+	type load struct {
+		clients int
+		sync    time.Duration // what a sync takes beyond the disk's own time
+	}
+	const slow = 5 * time.Millisecond
+	loads := []load{{64, slow}}
 	if os.Getenv("E2E_FULL") != "" {
-		loads = []int{1, 1, 1, 64, 64, 64}
+		loads = slices.Repeat([]load{{1, 0}, {64, 0}, {64, slow}}, 3)
 	}
 	c := planCluster(t, 3, shards)
 	var disks []*disk.Disk
@@ -28,9 +33,10 @@ func TestEndToEndALateStoreDelaysNoShardAndKeepsNoCopy(t *testing.T) {
 		disks = append(disks, s.mountFaultyDisk())
 	}
 	c.begin()
-	for round, clients := range loads {
-		prefix, late := fmt.Sprint(round, "/"), c.stores[round%3]
-		acknowledged := c.putUntil(prefix, clients, func() { c.cutAllPower(disks) })
+	for round, l := range loads {
+		prefix, late := fmt.Sprint(round, "/"), c.stores[round/3]
+		setTrouble(t, disk.Trouble{Calls: disk.Syncs, Delay: l.sync}, disks...)
+		acknowledged := c.putUntil(prefix, l.clients, func() { c.cutAllPower(disks) })
 
 		began := time.Now()
 		startEach(slices.DeleteFunc(c.all(), func(p *process) bool { return p == late }))
@@ -40,8 +46,8 @@ func TestEndToEndALateStoreDelaysNoShardAndKeepsNoCopy(t *testing.T) {
 		late.start()
 		c.awaitReplicated()
 		c.awaitHealthy() // a kept copy or a possible loss would be an issue
-		t.Logf("%d clients: all shards serve after %v; the late store needs %v snapshots for its %d replicas",
-			clients, outage.Round(100*time.Millisecond), late.metric(t, "miruvor_store_snapshots_received_total", ""), shards)
+		t.Logf("%d clients, syncs of %v: all shards serve after %v; the late store needs %v snapshots for its %d replicas",
+			l.clients, l.sync, outage.Round(100*time.Millisecond), late.metric(t, "miruvor_store_snapshots_received_total", ""), shards)
 	}
 }
 
