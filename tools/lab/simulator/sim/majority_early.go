@@ -161,6 +161,7 @@ func withSplit(w *World, s *shape) {
 	s.members = append(s.members, nil) // drawSplits may choose two shards
 	s.drawSplits(w)
 	s.shards, s.members = 1, s.members[:1]
+	s.quorumLoss = false // the drivers would seal the parent at random
 	fastWithLeases(w, s)
 	s.leases = w.odds(0.5)
 }
