@@ -18,7 +18,8 @@ func TestEndToEndRunbookADeadStoreReturns(t *testing.T) {
 	s.await(1, "miructl kv put price 2 && miructl kv put cart apple --namespace shop")
 	s.on(1, `seq -f 'lost/%g' 200 | sed 's/$/\tv/' | miructl kv load -`)
 	for _, machine := range []int{2, 3} {
-		s.on(machine, "touch /run/hold-miruvor-kvnode; kill -9 $(systemctl show -P MainPID miruvor-kvnode)")
+		s.on(machine, `touch /run/hold-miruvor-kvnode; pid=$(systemctl show --property=MainPID --value miruvor-kvnode)
+			test "$pid" -gt 1 && kill -9 "$pid"`)
 	}
 	s.on(1, "systemctl start miruvor-kvnode")
 	s.runbook("disasters.md", "Force the recovery of a shard").finish()

@@ -28,16 +28,6 @@ func TestInitTakesAFormerPlanAndEachFlagOverridesIt(t *testing.T) {
 		}
 		return out.String()
 	}
-	planIn := func(dir string) string {
-		t.Helper()
-		s, err := bundle.Dir(dir).State()
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.Plan.ID = ""
-		text, _ := json.Marshal([]any{s.Plan, s.Backup})
-		return string(text)
-	}
 	run("certs init --dir s3", 0)
 	t.Setenv("AWS_ACCESS_KEY_ID", "former-id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "former-secret")
@@ -49,8 +39,8 @@ func TestInitTakesAFormerPlanAndEachFlagOverridesIt(t *testing.T) {
 	if out := run(from+backup, 0); !strings.Contains(out, "has the former CA") || strings.Contains(out, "namespace create") {
 		t.Errorf("the advice is:\n%s", out)
 	}
-	inherited := planIn("miruvor-cluster")
-	if want := strings.Replace(planIn("former"), "bucket/old", "bucket/new", 1); inherited != want {
+	inherited := planIn(t, "miruvor-cluster")
+	if want := strings.Replace(planIn(t, "former"), "bucket/old", "bucket/new", 1); inherited != want {
 		t.Errorf("the new cluster has\n%s\nwant\n%s", inherited, want)
 	}
 
@@ -75,7 +65,7 @@ func TestInitTakesAFormerPlanAndEachFlagOverridesIt(t *testing.T) {
 	} {
 		dir := fmt.Sprint("new-", i)
 		run(from+c.flags+" --dir "+dir, 0)
-		if got := planIn(dir); !strings.Contains(inherited, c.loses) || strings.Contains(got, c.loses) || !strings.Contains(got, c.gains) {
+		if got := planIn(t, dir); !strings.Contains(inherited, c.loses) || strings.Contains(got, c.loses) || !strings.Contains(got, c.gains) {
 			t.Errorf("%s: want %s in place of %s:\n%s", c.flags, c.gains, c.loses, got)
 		}
 		tested = append(tested, regexp.MustCompile(`^[a-z0-9-]+`).FindString(c.flags))
@@ -105,4 +95,16 @@ func TestInitTakesAFormerPlanAndEachFlagOverridesIt(t *testing.T) {
 			t.Errorf("%s: want %q:\n%s", line, want, out)
 		}
 	}
+}
+
+// planIn returns a directory's plan and backup as JSON, without the cluster's ID.
+func planIn(t *testing.T, dir string) string {
+	t.Helper()
+	s, err := bundle.Dir(dir).State()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Plan.ID = ""
+	text, _ := json.Marshal([]any{s.Plan, s.Backup})
+	return string(text)
 }
