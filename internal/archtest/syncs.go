@@ -64,6 +64,7 @@ var syncs = map[string]int{
 	"tools/miructl/bundle/backup_key.go": 1,
 	"tools/miructl/bundle/dir.go":        1,
 	"tools/miructl/bundle/dir_write.go":  2,
+	"tools/miructl/bundle/former.go":     2,
 	"tools/miructl/bundle/handover.go":   1,
 	"tools/miructl/bundle/install.go":    1,
 	"tools/miructl/bundle/state.go":      1,

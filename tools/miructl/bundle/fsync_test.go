@@ -1,6 +1,7 @@
 package bundle
 
 import (
+	"os"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/fsynctest"
@@ -14,5 +15,21 @@ func TestAnInstalledFileIsSyncedBeforeItGetsItsName(t *testing.T) {
 		}
 		disk.WantDurable("etc/miruvor/miruvor.yaml")
 		disk.WantSyncs("etc/miruvor/.install-*", "etc/miruvor: miruvor.yaml")
+	})
+}
+
+func TestTheFilesOfAFormerClusterAreSyncedInTheNewDirectory(t *testing.T) {
+	former := &Former{dir: Dir(t.TempDir())}
+	for _, path := range []string{former.dir.BackupKey(), former.dir.handoverFile()} {
+		if err := os.WriteFile(path, []byte("{}"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	fsynctest.Run(t, func(disk *fsynctest.Disk) {
+		if err := former.passOn(Dir(disk.Path("."))); err != nil {
+			t.Fatal(err)
+		}
+		disk.WantDurable("backup.key")
+		disk.WantDurable("handover.json")
 	})
 }
