@@ -34,6 +34,8 @@ type etcdPlayground struct {
 	events    clientv3.WatchChan
 	// watched is the revision of the latest event.
 	watched int64
+	// skipDue is set if all stores have restarted since that event.
+	skipDue bool
 }
 
 func TestEndToEndEtcdClientsOutlastCrashesAndNoticeARestore(t *testing.T) {
@@ -58,6 +60,7 @@ func TestEndToEndEtcdClientsOutlastCrashesAndNoticeARestore(t *testing.T) {
 	p.put("after", "the router")
 	p.post("/v3/kv/range", `{"key": "YWZ0ZXI="}`, `"value":"dGhlIHJvdXRlcg=="`) // after="the router"
 	p.kill(p.pids()...)
+	p.skipDue = true
 	p.put("after", "all")
 
 	p.ctl("backup", "restore", backup, "--namespace", "tenant", "--replace", "--yes")
@@ -65,7 +68,7 @@ func TestEndToEndEtcdClientsOutlastCrashesAndNoticeARestore(t *testing.T) {
 		t.Fatalf("after the restore, the old watch gets %+v: %v", r, r.Err())
 	}
 	all, err := p.client.Get(p.ctx, "", clientv3.WithPrefix())
-	if p.must(err); all.Header.Revision < p.watched+1<<30 || len(all.Kvs) != 2 || all.Kvs[0].ModRevision != 3 || all.Kvs[1].Lease != int64(lease.ID) {
+	if p.must(err); all.Header.Revision < p.watched+1000 || len(all.Kvs) != 2 || all.Kvs[0].ModRevision != 3 || all.Kvs[1].Lease != int64(lease.ID) {
 		t.Fatalf("after revision %d, the restore has left %v", p.watched, all)
 	}
 	p.watched = all.Header.Revision
@@ -139,7 +142,7 @@ func (p *etcdPlayground) kill(pids ...int) {
 	})
 }
 
-// put repeats a write until it is acknowledged. The watch must then get every revision up to it.
+// put repeats a write until it is acknowledged. The watch must then get every revision up to it that was not skipped.
 func (p *etcdPlayground) put(key, value string, options ...clientv3.OpOption) {
 	p.t.Helper()
 	var r *clientv3.PutResponse
@@ -153,6 +156,9 @@ func (p *etcdPlayground) put(key, value string, options ...clientv3.OpOption) {
 			p.t.Fatalf("the watch ends after revision %d: %v", p.watched, response.Err())
 		}
 		for _, e := range response.Events {
+			if p.skipDue && e.Kv.ModRevision > p.watched+1000 {
+				p.watched, p.skipDue = e.Kv.ModRevision-1, false
+			}
 			if p.watched++; e.Kv.ModRevision != p.watched || (p.watched == r.Header.Revision && string(e.Kv.Value) != value) {
 				p.t.Fatalf("in place of revision %d comes %v", p.watched, e)
 			}

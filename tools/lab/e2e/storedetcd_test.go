@@ -65,7 +65,7 @@ func (c *cluster) expectStoredEtcd() {
 		expectKeys := func(want string) *clientv3.GetResponse {
 			all, err := client.Get(ctx, "", clientv3.WithPrefix())
 			expectNoError(c.t, err)
-			got := fmt.Sprint("revision ", all.Header.Revision)
+			got := "keys"
 			for _, kv := range all.Kvs {
 				got += fmt.Sprintf(", %s=%s from %d to %d", kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision)
 			}
@@ -74,10 +74,15 @@ func (c *cluster) expectStoredEtcd() {
 			}
 			return all
 		}
-		all := expectKeys("revision 5, a=new from 2 to 4, b=leased from 3 to 3")
+		all := expectKeys("keys, a=new from 2 to 4, b=leased from 3 to 3")
+		if all.Header.Revision != 5 && all.Header.Revision < 1<<28 { // From level 16 on, the start makes it skip.
+			c.t.Fatalf("the stored etcd has revision %d", all.Header.Revision)
+		}
 		_, err := client.Revoke(ctx, clientv3.LeaseID(all.Kvs[1].Lease))
 		expectNoError(c.t, err)
-		expectKeys("revision 6, a=new from 2 to 4")
+		if after := expectKeys("keys, a=new from 2 to 4").Header.Revision; after != all.Header.Revision+1 {
+			c.t.Fatalf("the revocation takes the revision from %d to %d", all.Header.Revision, after)
+		}
 	})
 }
 
