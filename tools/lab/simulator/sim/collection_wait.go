@@ -48,7 +48,9 @@ func (x *collections) wait(key string, seen *effect) {
 		changed := !last.deleted && last.version > seen.version && slices.ContainsFunc(x.changes(key), func(e *effect) bool {
 			return e.version == last.version && max(e.at, since)+wakeLimit < x.now
 		})
-		if !ended && (changed || cancelled) {
+		// A power failure may follow the scenario, and ends the stores without a response.
+		healthy := !slices.ContainsFunc(x.nodes, func(n *node) bool { return len(n.powerLosses) > 0 })
+		if healthy && !ended && (changed || cancelled) {
 			x.fail("a Wait for %q after version %d goes on; the key has version %d, and cancelled is %v", key, seen.version, last.version, cancelled)
 		}
 	})
