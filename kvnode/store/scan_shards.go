@@ -36,7 +36,7 @@ type pageShard struct {
 	needsRound bool
 	// included says that the page shows the shard. Unlike "view", it outlasts the reading.
 	included bool
-	worker     *worker // worker is the shard's worker. The field never changes, so all workers may read it.
+	worker   *worker // worker is the shard's worker. The field never changes, so all workers may read it.
 
 	// replica and locks are nil if the page reads a pin.
 	replica *replicaHandle
