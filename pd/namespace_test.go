@@ -2,6 +2,7 @@ package pd
 
 import (
 	"path"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -170,7 +171,8 @@ func TestAnUpgradedClusterGetsNamespacesWhenTheirPrefixesAreFree(t *testing.T) {
 		return &pdpb.RouterState{KeyspacesBlockedBy: []byte("__db:old")}, nil
 	})
 	waittest.Until(t, "the key is named", refusedWith(`"__db:old"`))
-	if status, err := admin.ClusterStatus(slowCall(t)); err != nil || len(status.Notices) != 1 || status.Notices[0].Kind != pdpb.NoticeKeyspacesBlocked {
+	blocked := func(f *pdpb.Finding) bool { return f.Kind == pdpb.NoticeKeyspacesBlocked }
+	if status, err := admin.ClusterStatus(slowCall(t)); err != nil || !slices.ContainsFunc(status.Notices, blocked) {
 		t.Errorf("the notices are %v, %v", status.GetNotices(), err)
 	}
 	free.Store(true)

@@ -54,19 +54,16 @@ func (r *Replica) Change(c Change) error {
 // checkSettledChange keeps the voters from moving more than one step beyond what a majority's disks know (R93). Three
 // voters could otherwise shrink to one, which acknowledges alone while a recovery still trusts the other two.
 func (r *Replica) checkSettledChange(changes []raftmsg.ConfChangeSingle) error {
-	leaving, joining := 0, 0
+	leaving := 0
 	for _, c := range changes {
-		switch votes := r.conf.Votes(ident.PeerID(c.NodeID)); {
-		case votes && c.Type != raftpb.ConfChangeAddNode:
+		if c.Type != raftpb.ConfChangeAddNode && r.conf.Votes(ident.PeerID(c.NodeID)) {
 			leaving++
-		case !votes && c.Type == raftpb.ConfChangeAddNode:
-			joining++
 		}
 	}
 	switch {
 	case !r.syncLag.Required() && r.boundaryInLog <= r.applied: // An unapplied boundary may turn the rule on.
-	case leaving > 1 || joining > 1:
-		return errors.New("voters join and leave one at a time")
+	case leaving > 1:
+		return errors.New("voters leave one at a time")
 	case r.syncLag.Required() && r.syncLag.Synced() < r.conf.Index:
 		return errors.New("a majority has not yet synced the previous change")
 	}

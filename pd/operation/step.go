@@ -1,7 +1,6 @@
 package operation
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -42,7 +41,7 @@ type Act struct {
 // learner and catches up.
 type AddLearner struct{ Store ident.StoreID }
 
-// Change is the step that promotes learners and removes members. A leader lets only one voter join and one leave at a
+// Change is the step that promotes learners and removes members. A leader lets only one voter leave at a
 // time (R93), so the step may take several changes. One that affects more than one replica uses a joint configuration.
 type Change struct{ Promote, Remove []ident.StoreID }
 
@@ -155,25 +154,22 @@ func count(counts, lives bool, all, live *int) {
 	}
 }
 
-// Act returns the instruction for the next promotion, the next removal of a voter, and all removals of learners. Voters
+// Act returns the instruction for all promotions, the next removal of a voter, and all removals of learners. Voters
 // that are not live leave first, so every configuration on the way has a live majority if the first and the last do.
 func (s Change) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Joint {
 		return nil // the shard leaves the joint configuration by itself
 	}
-	var joins, leaves *cluster.PeerInfo
+	var leaves *cluster.PeerInfo
 	for i := range sh.Peers {
-		switch p := &sh.Peers[i]; {
-		case p.Learns() && slices.Contains(s.Promote, p.Store()):
-			joins = cmp.Or(joins, p)
-		case !p.Learns() && slices.Contains(s.Remove, p.Store()) && (leaves == nil || (leaves.Live && !p.Live)):
+		if p := &sh.Peers[i]; !p.Learns() && slices.Contains(s.Remove, p.Store()) && (leaves == nil || (leaves.Live && !p.Live)) {
 			leaves = p
 		}
 	}
 	var changes []*pdpb.PeerChange
 	for i := range sh.Peers {
 		switch p := &sh.Peers[i]; {
-		case p == joins:
+		case p.Learns() && slices.Contains(s.Promote, p.Store()):
 			changes = append(changes, &pdpb.PeerChange{Kind: pdpb.PeerChangeKind_PEER_CHANGE_KIND_ADD_VOTER, Peer: uint64(p.ID)})
 		case p == leaves, p.Learns() && slices.Contains(s.Remove, p.Store()):
 			changes = append(changes, &pdpb.PeerChange{Kind: pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE, Peer: uint64(p.ID)})

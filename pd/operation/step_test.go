@@ -75,17 +75,17 @@ func TestQuorumIsRecheckedBeforeAChangeIsSent(t *testing.T) {
 	}
 }
 
-func TestVotersJoinAndLeaveOneAtATime(t *testing.T) {
+func TestVotersLeaveOneAtATime(t *testing.T) {
 	for _, c := range []struct {
 		shard string
 		dead  []ident.StoreID
 		step  Change
 		want  []ident.StoreID
 	}{
-		{"1* (2) (3)", nil, Change{Promote: []ident.StoreID{2, 3}}, []ident.StoreID{2}},
+		{"1* (2) (3)", nil, Change{Promote: []ident.StoreID{2, 3}}, []ident.StoreID{2, 3}},
 		{"1* 2 (3)", nil, Change{Promote: []ident.StoreID{2, 3}}, []ident.StoreID{3}},
 		{"1* 2 3 4 5", []ident.StoreID{5}, Change{Remove: []ident.StoreID{4, 5}}, []ident.StoreID{5}},
-		{"1* 2 3 (4) (5) (6)", nil, Change{Promote: []ident.StoreID{4, 5}, Remove: []ident.StoreID{2, 3, 6}}, []ident.StoreID{2, 4, 6}},
+		{"1* 2 3 (4) (5) (6)", nil, Change{Promote: []ident.StoreID{4, 5}, Remove: []ident.StoreID{2, 3, 6}}, []ident.StoreID{2, 4, 5, 6}},
 	} {
 		var got []ident.StoreID
 		for _, change := range c.step.Act(shardOf(c.shard, c.dead...)).Instruction.GetChange().GetChanges() {
