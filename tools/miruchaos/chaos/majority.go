@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/adminview"
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/internal/launch"
@@ -76,6 +77,9 @@ func (f *partialReturn) cut(ctx context.Context, r *rand.Rand) (err error) {
 	if f.before, err = f.shards(ctx); err != nil {
 		return err
 	}
+	if err := f.letAbsentLead(ctx); err != nil {
+		return err
+	}
 	others := without(f.stores, f.absent)
 	if r.IntN(4) > 0 {
 		if err := troubleAll(others, disk.Trouble{Calls: disk.Syncs, Hang: true}); err != nil {
@@ -95,6 +99,28 @@ func (f *partialReturn) cut(ctx context.Context, r *rand.Rand) (err error) {
 	err = startLater(r, without(off, f.absent))
 	f.booted = time.Now()
 	return err
+}
+
+// letAbsentLead makes sure that the store leads a shard, because a missing follower would prove little.
+func (f *partialReturn) letAbsentLead(ctx context.Context) error {
+	pd := f.placement()
+	defer pd.Close()
+	id := f.absent.storeID
+	return f.expect(ctx, f.absent.name+" gets no shard to lead", func(ctx context.Context) error {
+		routes, err := f.routes(ctx)
+		if err != nil || slices.ContainsFunc(routes, func(r *pdpb.Route) bool { return uint64(ident.PeerID(r.Leader).Store()) == id }) {
+			return err
+		}
+		i := slices.IndexFunc(routes, func(r *pdpb.Route) bool {
+			return slices.ContainsFunc(r.Peers, func(p *metapb.Peer) bool { return p.Store == id })
+		})
+		if i < 0 {
+			return nil // a spare store has no replica
+		}
+		transfer := &pdpb.ChangeShardRequest{Shard: routes[i].Shard, Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER, To: id}
+		_, err = pd.Placement().ChangeShard(ctx, transfer)
+		return cmp.Or(err, errors.New("the transfer has not ended"))
+	})
 }
 
 func (f *partialReturn) run(ctx context.Context, steps ...func(context.Context) error) (string, error) {

@@ -44,6 +44,8 @@ var suites = map[string][]string{
 	"link-faults": {"--rounds $ROUNDS --in-order --faults cut-store,cut-router,hang"},
 	"power-cuts": {
 		"--rounds $STORAGE_ROUNDS --in-order --faults lost-disk --reboots",
+		// With more shards, a follower's store syncs all the time for those that it leads, which can hide a missing sync.
+		"--rounds $STORAGE_ROUNDS --in-order --faults lost-disk --reboots --shards 1",
 		"--rounds $STORAGE_ROUNDS --in-order --faults late-store --reboots",
 		"--rounds $STORAGE_ROUNDS --in-order --faults power-cut,torn-writes,log-gap",
 		"--rounds $STORAGE_ROUNDS --in-order --faults power-cut,torn-writes,log-gap --raft-log disk --wal-sync interval",
