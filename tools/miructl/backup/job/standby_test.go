@@ -12,12 +12,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-func TestAStandbyNeedsItsRaftLogOnDisk(t *testing.T) {
+func TestAStandbyRefusesTheFastMode(t *testing.T) {
 	s := &Standby{Cluster: admintest.New(t, nil).Admin}
 	s.Open = func() (backup.Location, backup.Identities, error) { return nil, nil, errors.New("it has begun") }
-	admintest.ExpectExit(t, s.Follow(t.Context()), exit.CodeNo, "Raft log on disk")
+	admintest.ExpectExit(t, s.Follow(t.Context()), exit.CodeNo, "cannot have the fast mode")
 	_, err := s.Reload(t.Context(), true)
-	admintest.ExpectExit(t, err, exit.CodeNo, "Raft log on disk")
+	admintest.ExpectExit(t, err, exit.CodeNo, "cannot have the fast mode")
 }
 
 func TestAStandbyLosesTheLastNamespaceWithItsPrimary(t *testing.T) {
