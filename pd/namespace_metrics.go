@@ -36,8 +36,9 @@ func newNamespaceMetrics() namespaceMetrics {
 		floor:    desc("etcd_compacted_revision", "Revision of an etcd's latest compaction, or 0."),
 		leases:   desc("etcd_leases", "Leases of an etcd at its last count."),
 		watches:  desc("etcd_watches", "Open watches of an etcd on all routers."),
-		jumps:    desc("etcd_jumps", "Jumps of an etcd's revision after restores, recoveries and restarts of all replicas. A restore begins with the number in its backup."),
-		trimLag:  desc("etcd_trim_lag_seconds", "Time for which an etcd has been written while old history awaited its removal. Up to 120 is normal."),
+		jumps: desc("etcd_jumps", "Jumps of an etcd's revision after restores, recoveries and restarts of all replicas. "+
+			"A restore begins with the number in its backup."),
+		trimLag: desc("etcd_trim_lag_seconds", "Time for which an etcd has been written while old history awaited its removal. Up to 120 is normal."),
 	}
 }
 

@@ -116,7 +116,8 @@ func TestAnAppendCommitsEarlyOnlyIfLeaderAndFollowerAreCertainToBeAMajority(t *t
 
 	x := newSettling(t)
 	x.awaitedPut()
-	old := raftmsg.Message{Type: raftpb.MsgApp, To: uint64(x.b), Term: 6, Index: 8, Commit: 8, Entries: []*raftpb.Entry{new(raftmsg.Entry{Index: 9, Term: 5}).Raft()}}
+	old := raftmsg.Message{Type: raftpb.MsgApp, To: uint64(x.b), Term: 6, Index: 8, Commit: 8}
+	old.Entries = []*raftpb.Entry{new(raftmsg.Entry{Index: 9, Term: 5}).Raft()}
 	if x.commitEarly(&old); old.Commit != 8 {
 		t.Error("an entry of an earlier term commits early")
 	}

@@ -38,6 +38,7 @@ func (v *View) Majority() MajorityFacts {
 		return MajorityFacts{Holds: true}
 	case metapb.DurabilityFast:
 		return MajorityFacts{}
+	case metapb.DurabilityDefault:
 	}
 	// The tally is cached, because each router's stream asks every second.
 	if v.majority == nil {

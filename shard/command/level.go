@@ -61,8 +61,9 @@ func (c *Command) Boundary() bool {
 	switch c.Kind {
 	case RaiseLevel, Mark, EndShard, SetMode, Verify, ResetTime, SetGate, SetMajoritySync:
 		return true
+	default:
+		return false
 	}
-	return false
 }
 
 // IsBoundary reports whether an encoded log entry holds a command that must be applied on its own (Header.Boundary).

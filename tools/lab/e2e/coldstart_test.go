@@ -105,7 +105,7 @@ func (r returning) put(value, ifMatch string) (status int, etag string) {
 	if request.Close = true; ifMatch != "" {
 		request.Header.Set("If-Match", ifMatch)
 	}
-	response, err := http.DefaultClient.Do(request)
+	response, err := (&http.Client{Transport: &http.Transport{}}).Do(request)
 	expectNoError(r.t, err)
 	defer response.Body.Close()
 	return response.StatusCode, response.Header.Get("ETag")

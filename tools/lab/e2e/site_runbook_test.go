@@ -102,13 +102,6 @@ func (s *site) runbook(page, heading string) *runbook {
 	return r
 }
 
-// replace fills in what differs between the page's example and the test, in all remaining commands and outputs.
-func (r *runbook) replace(old, with string) {
-	for i, step := range r.steps {
-		r.steps[i].example = example{strings.ReplaceAll(step.command, old, with), strings.ReplaceAll(step.output, old, with)}
-	}
-}
-
 // finish follows all remaining steps.
 func (r *runbook) finish() {
 	r.site.t.Helper()

@@ -145,7 +145,7 @@ func (r *storeReader) next(m proto.Message) error {
 		return exit.Refusal(fmt.Errorf("the store is running (%s): stop its service, as with systemctl disable --now miruvor-kvnode. "+
 			"For the kept copies of a store that serves, leave out --data-dir", said))
 	case said == "":
-		return fmt.Errorf("miruvor-kvnode has ended early: %v", r.wait())
+		return errors.Join(errors.New("miruvor-kvnode has ended early"), r.wait())
 	}
 	return fmt.Errorf("cannot read the stopped store: %s", said)
 }
