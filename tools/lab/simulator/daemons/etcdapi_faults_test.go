@@ -27,7 +27,7 @@ const (
 	loadInterval = 500 * time.Millisecond
 )
 
-// Clients read, write, watch and compact through every fault below, in a random order. None of these faults may raise the revision,
+// Clients read, write, watch and compact through every fault below, in a random order. Only the restart of all stores may skip revisions. None may
 // end a watch or revoke a renewed lease. etcdapi_history_test.go judges the calls.
 func TestEtcdAPIKeepsItsGuaranteesThroughFaults(t *testing.T) {
 	slowtest.Skip(t)
@@ -179,7 +179,11 @@ func (l *etcdLoad) awaitProgress() {
 // compact keeps some of the history that all watchers have passed. A new watcher of one key then reads it from the store.
 func (l *etcdLoad) compact() {
 	l.mu.Lock()
-	floor := slices.MinFunc(l.watchers, func(a, b *etcdWatcher) int { return int(a.complete - b.complete) }).complete - 30
+	passed := slices.MinFunc(l.watchers, func(a, b *etcdWatcher) int { return int(a.complete - b.complete) }).complete
+	floor, events := int64(0), l.watchers[0].events
+	for i := 30; i < len(events) && events[i].Kv.ModRevision <= passed; i++ {
+		floor = events[i-30].Kv.ModRevision
+	}
 	l.mu.Unlock()
 	if floor > l.floor {
 		l.floor = floor
@@ -203,6 +207,9 @@ func (l *etcdLoad) finish() int64 {
 		}
 	}
 	l.must(history.checkCalls(l.calls))
+	if history.skips != 1 {
+		l.t.Errorf("the revision has skipped %d times, want once", history.skips)
+	}
 	counts := map[string]int{}
 	for _, call := range l.calls {
 		if call.err != nil {
@@ -210,7 +217,7 @@ func (l *etcdLoad) finish() int64 {
 		}
 		counts[call.kind]++
 	}
-	l.t.Log(history.revision(), "revisions; calls:", counts)
+	l.t.Log(len(history.revisions), "revisions; calls:", counts)
 	for _, kind := range []string{"put", "swap", "lost swap", "list", "old list", "two gets", "failed"} {
 		if counts[kind] == 0 {
 			l.t.Errorf("the history has no call of the kind %q", kind)

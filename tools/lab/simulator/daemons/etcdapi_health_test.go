@@ -21,6 +21,8 @@ func (s *etcdScene) checkHealth(kind string, want bool) error {
 
 func TestEtcdWithoutAHeadIsReportedUntilItIsRemoved(t *testing.T) {
 	withEtcd(t, 3, func(s *etcdScene) {
+		s.must(s.checkHealth(pdpb.NoticeEtcdDurability, false))
+		s.await(time.Second, func() error { return s.miructl(s.ctx, "cluster durability fast --yes") })
 		s.must(s.checkHealth(pdpb.NoticeEtcdDurability, true))
 		_, err := s.admin.EditAccess(s.ctx, func(p *pdpb.AccessPolicy) error {
 			p.Namespaces = append(p.Namespaces, &pdpb.Namespace{Name: "lost", Id: 1 << 20, Etcd: true})

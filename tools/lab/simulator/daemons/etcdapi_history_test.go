@@ -18,7 +18,10 @@ import (
 // the state at its revision, and if no call has a revision before that of a call which had ended when it began.
 type etcdHistory struct {
 	events []*mvccpb.Event
-	states []map[string]*mvccpb.KeyValue // by revision
+	// states[i] holds from revisions[i] on.
+	states    []map[string]*mvccpb.KeyValue
+	revisions []int64
+	skips     int
 	// written has the revision at which each value was put.
 	written map[string]int64
 }
@@ -63,11 +66,15 @@ func (w *etcdWatcher) add(r *pb.WatchResponse) {
 }
 
 func newEtcdHistory(events []*mvccpb.Event) (*etcdHistory, error) {
-	h := &etcdHistory{events: events, states: []map[string]*mvccpb.KeyValue{{}, {}}, written: map[string]int64{}}
+	h := &etcdHistory{events: events, states: []map[string]*mvccpb.KeyValue{{}, {}}, revisions: []int64{0, 1}, written: map[string]int64{}}
 	for _, e := range events {
 		revision, key, value := e.Kv.ModRevision, string(e.Kv.Key), string(e.Kv.Value)
-		if revision == h.revision()+1 {
-			h.states = append(h.states, maps.Clone(h.states[revision-1]))
+		skips := revision > h.revision()+1_000_000 // E10
+		if skips {
+			h.skips++
+		}
+		if skips || revision == h.revision()+1 {
+			h.states, h.revisions = append(h.states, maps.Clone(h.at(h.revision()))), append(h.revisions, revision)
 		}
 		if revision != h.revision() {
 			return nil, fmt.Errorf("revision %d follows %d", revision, h.revision())
@@ -76,25 +83,30 @@ func newEtcdHistory(events []*mvccpb.Event) (*etcdHistory, error) {
 			return nil, fmt.Errorf("the previous value of %s: %w", describeEvent(e), err)
 		}
 		if e.Type == mvccpb.Event_DELETE {
-			delete(h.states[revision], key)
+			delete(h.at(revision), key)
 			continue
 		}
 		if earlier, twice := h.written[value]; twice && value != "" {
 			return nil, fmt.Errorf("%s has taken effect at revisions %d and %d", value, earlier, revision)
 		}
-		h.states[revision][key], h.written[value] = e.Kv, revision
+		h.at(revision)[key], h.written[value] = e.Kv, revision
 	}
 	return h, nil
 }
 
-func (h *etcdHistory) revision() int64 { return int64(len(h.states) - 1) }
+func (h *etcdHistory) revision() int64 { return h.revisions[len(h.revisions)-1] }
+
+func (h *etcdHistory) at(revision int64) map[string]*mvccpb.KeyValue {
+	after, _ := slices.BinarySearch(h.revisions, revision+1)
+	return h.states[after-1]
+}
 
 func (h *etcdHistory) find(key string, revision int64) *mvccpb.KeyValue {
-	return h.states[revision][key]
+	return h.at(revision)[key]
 }
 
 func (h *etcdHistory) list(prefix string, revision int64) (kvs []*mvccpb.KeyValue) {
-	for _, key := range slices.Sorted(maps.Keys(h.states[revision])) {
+	for _, key := range slices.Sorted(maps.Keys(h.at(revision))) {
 		if strings.HasPrefix(key, prefix) {
 			kvs = append(kvs, h.find(key, revision))
 		}

@@ -192,7 +192,7 @@ func TestEtcdStartReadsNoKeysToFindLeases(t *testing.T) {
 				s.t.Errorf("the routers have sent %d of %s, and fetch %d times without a start", n, kind, routine)
 			}
 		}
-		if r := s.get("", clientv3.WithPrefix()); r.Count != 1 || r.Header.Revision != revision+1 {
+		if r := s.get("", clientv3.WithPrefix()); r.Count != 1 || r.Header.Revision <= revision {
 			s.t.Errorf("%d keys are left at revision %d", r.Count, r.Header.Revision)
 		}
 		if wire.take()[storeRequest+"scan_page"] == 0 {

@@ -145,6 +145,8 @@ func TestAnEtcdJumpsAtAForcedRecoveryAndNotForItsNeighbours(t *testing.T) {
 		}
 		s.expectTTL(lease, 1, 2900)
 
+		// In the default mode, the other two stores would recover by themselves.
+		s.await(time.Second, func() error { return s.miructl(s.ctx, "cluster durability fast --yes") })
 		revision = s.put("k", "synced")
 		<-events
 		time.Sleep(10 * time.Second) // in virtual time
@@ -176,7 +178,7 @@ func (s *etcdScene) expectTTL(lease clientv3.LeaseID, least, most int64) {
 	}
 }
 
-// The stores cannot tell that from a restart.
+// The stores cannot tell that from a restart, so they only skip revisions.
 func TestAnEtcdJumpsAfterAllMachinesReturnToTheirSnapshots(t *testing.T) {
 	slowtest.Skip(t)
 	for _, witness := range []string{"a router", "the backup process", "the operator"} {
@@ -184,7 +186,7 @@ func TestAnEtcdJumpsAfterAllMachinesReturnToTheirSnapshots(t *testing.T) {
 			withRegions(t, layout{stores: 1, shards: 2, raftLog: "disk"}, func(r *twoRegions) {
 				s := etcdOf(r.primary)
 				s.must(s.miructl(s.ctx, "namespace create etcd --etcd"))
-				kept := s.put("k", "kept")
+				s.put("k", "kept")
 				time.Sleep(10 * time.Second) // in virtual time, until that is synced
 				reverted := []*machine{s.driver, s.stores[0]}
 				log := s.stores[0].logDir()
@@ -207,9 +209,12 @@ func TestAnEtcdJumpsAfterAllMachinesReturnToTheirSnapshots(t *testing.T) {
 				s.restart(0, reverted...)
 				if witness != "a router" {
 					s.restart(0, s.router)
-					if got := s.awaitServing(); got != kept {
-						t.Fatalf("without a witness, the revision is %d", got)
+					s.awaitServing()
+					skipped := s.put("other", "")
+					if skipped <= lost+1000 {
+						s.t.Fatalf("without a witness, the revision is %d after %d", skipped, lost)
 					}
+					lost = skipped
 				}
 				switch witness {
 				case "the backup process":
