@@ -115,7 +115,7 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 		"miruvor-pd": {"etcd records format 16", "feature level 16"},
 		"miruvor-kvnode": {
 			"RocksDB ", "log entries format 17", "log files format 1", "store records format 1",
-			"applied state format 8", "ancestries format 1", "etcd namespaces format 1", "database format 2",
+			"applied state format 8", "ancestries format 2", "etcd namespaces format 1", "database format 2",
 		},
 	} {
 		out, err := exec.Command(built(t, name), "--version").CombinedOutput()

@@ -14,11 +14,11 @@ func TestEndToEndTheEtcdServesAtOnceAndOutlivesThePlayground(t *testing.T) {
 	dir := t.TempDir()
 	t.Cleanup(func() { removeRaftLogs(dir) })
 	flags := []string{"--data-dir", dir, "--port-base", freeBase(t), "--stores=1", "--shards=2"}
-	for _, want := range []string{`"revision":"2"`, `"revision":"3"`} {
+	for _, want := range []string{`"revision":"2"`, `"mod_revision":"2"`} {
 		p := startPlayground(t, flags...)
 		addr := p.ready.Routers[0].Etcd
 		p.waitSays(t, "etcdctl --endpoints "+addr+" put")
-		expectText(t, postToEtcd(t, addr, "kv/put", `{"key":"aw=="}`, ""), want)
+		expectText(t, postToEtcd(t, addr, "kv/put", `{"key":"aw==","prev_kv":true}`, ""), want)
 		p.interrupt(t)
 	}
 }
