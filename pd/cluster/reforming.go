@@ -268,9 +268,11 @@ func votersOf(peers []*metapb.Peer) []*metapb.Peer {
 }
 
 // named reports whether any sealed replica lists the given store as a member of the shard. If none does, the store
-// was only about to join.
+// was only about to join. A replica that has missed the latest generation does not count, because the store may have
+// dropped its earlier state since (R21).
 func named(store ident.StoreID, sealed []sealReport) bool {
-	return slices.ContainsFunc(sealed, func(t sealReport) bool { return peerOn(t.Peers, store) != nil })
+	latest := slices.MaxFunc(sealed, sealReport.compare).generation()
+	return slices.ContainsFunc(sealed, func(t sealReport) bool { return t.generation() == latest && peerOn(t.Peers, store) != nil })
 }
 
 func (sh *shard) hasMember(name uint64) bool {
