@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// All machines return to the same copies twice, and nobody runs a command. Each history makes the same writes, so it would
+// All machines return to the same copies twice, and no administrator acts. Each history makes the same writes, so it would
 // give them the same numbers.
 func TestEndToEndVersionsAndRevisionsDoNotRepeatAfterAReturn(t *testing.T) {
 	t.Parallel()
