@@ -3,6 +3,8 @@ package etcd
 import (
 	"cmp"
 	"errors"
+
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // Records is a shard's state as a command sees it. Reads see all earlier writes, and records that have expired. An error
@@ -31,6 +33,8 @@ type Records interface {
 	Recoveries() uint64
 	// ColdStart returns a version that divides the writes before the shard's last cold start from the later ones, or zero.
 	ColdStart() uint64
+	// Level returns the shard's feature level, which decides the rules of a command.
+	Level() level.Level
 	// Now returns the shard's time, in ms since 1970.
 	Now() uint64
 	// ReadOnly reports whether clients may not write. The shard itself refuses a command that writes all the same.

@@ -34,6 +34,7 @@ func TestRandomCommandsMatchTheModel(t *testing.T) {
 // Replicas of different releases must store the same. If the digest changes, that needs a new feature level.
 func TestCommandsStoreAsAtLevel15(t *testing.T) {
 	w, digest := newWorld(t, 1), sha256.New()
+	w.level = 15
 	for range 1500 {
 		w.act()
 		for _, key := range slices.Sorted(maps.Keys(w.records)) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -30,6 +31,7 @@ type shard struct {
 	sorted map[byte][]string
 
 	version, recoveries, coldStart, nowMs uint64
+	level                                 level.Level
 	readOnly, walking                     bool
 	// trusting allows an Insert of an existing key, which damaged records can cause.
 	trusting      bool
@@ -41,7 +43,7 @@ type shard struct {
 var errDisk = errors.New("the disk has failed")
 
 func newShard(t testing.TB) *shard {
-	return &shard{t: t, records: map[string]etcd.Record{}, sorted: map[byte][]string{}, version: 1000, nowMs: startMs}
+	return &shard{t: t, records: map[string]etcd.Record{}, sorted: map[byte][]string{}, version: 1000, nowMs: startMs, level: level.Newest}
 }
 
 func newEtcd(t testing.TB) *shard {
@@ -133,6 +135,7 @@ func (s *shard) Delete(key []byte) error {
 func (s *shard) NextVersion() uint64 { return s.version + 1 }
 func (s *shard) Recoveries() uint64  { return s.recoveries }
 func (s *shard) ColdStart() uint64   { return s.coldStart }
+func (s *shard) Level() level.Level  { return s.level }
 func (s *shard) Now() uint64         { return s.nowMs }
 func (s *shard) ReadOnly() bool      { return s.readOnly }
 

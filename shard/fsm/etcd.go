@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/etcd"
@@ -194,5 +195,6 @@ func (r *etcdRecords) write(c effect.Change) error {
 func (r *etcdRecords) NextVersion() uint64 { return r.m.state.Version() + 1 }
 func (r *etcdRecords) Recoveries() uint64  { return r.m.Recoveries() + r.m.standbySwitches() }
 func (r *etcdRecords) ColdStart() uint64   { return r.m.lastColdStart() }
+func (r *etcdRecords) Level() level.Level  { return r.m.state.Level }
 func (r *etcdRecords) Now() uint64         { return r.m.state.Time }
 func (r *etcdRecords) ReadOnly() bool      { return r.readOnly || r.refusesWrites }
