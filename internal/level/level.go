@@ -22,6 +22,8 @@ const (
 	MajoritySync Level = 16
 	// ColdStarts lets a leader raise the versions and revisions when all voters have restarted.
 	ColdStarts Level = 16
+	// DeletedEntries lets an etcd store the entries of deleted keys apart from those of existing ones.
+	DeletedEntries Level = 16
 
 	// Oldest is the floor: the lowest level at which this build serves. It applies the entries of all lower levels, and
 	// raises a cluster to the floor before it serves anything.

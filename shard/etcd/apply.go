@@ -262,9 +262,11 @@ func (m *machine) spend(work int) error {
 	return nil
 }
 
-// entry returns the stored entry of a key, or the zero entry.
-func (m *machine) entry(key []byte) (Entry, error) {
-	r, found, err := m.records.Get(m.prefix.Entry(key))
+// entry returns the `k` record of a key, or the zero entry.
+func (m *machine) entry(key []byte) (Entry, error) { return m.entryIn(m.prefix.Entry(key)) }
+
+func (m *machine) entryIn(record []byte) (Entry, error) {
+	r, found, err := m.records.Get(record)
 	if err != nil || !found {
 		return Entry{}, err
 	}
