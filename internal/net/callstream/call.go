@@ -47,6 +47,7 @@ type Call struct {
 	Fate       Fate
 	Response   *kvpb.Response // set if Fate is Answered
 	AnsweredAt time.Time      // set if Fate is Answered
+	Connection Connection     // set if Fate is Answered
 	Cause      error          // why the call failed, if Fate is not Answered
 
 	// SentAt is when the call was put into a message, or zero if the call was never sent. Read it only once the call

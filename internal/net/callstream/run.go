@@ -104,6 +104,7 @@ func (s *Stream) open(ctx context.Context, first bool) (Wire, error) {
 
 func (s *Stream) read(ctx context.Context, wire Wire) (received bool, err error) {
 	var calls []*Call
+	connection := nextConnection()
 	for {
 		message, err := wire.Recv()
 		if err != nil && ctx.Err() != nil {
@@ -114,7 +115,7 @@ func (s *Stream) read(ctx context.Context, wire Wire) (received bool, err error)
 		}
 		received = true
 		s.received.Store(true)
-		calls = s.match(message, calls[:0])
+		calls = s.match(message, connection, calls[:0])
 		// Deliver the server's unsolicited messages first, and only then hand the responses to the callers.
 		// passNotices reads every response, and a caller may modify its response. The opposite order would be a data
 		// race.
@@ -138,7 +139,7 @@ func (s *Stream) passNotices(message *kvpb.Responses) {
 // match hands each response in a message to its pending call. It ignores responses to calls that have already failed.
 // If the message announces the server's shutdown, all unsent calls end with ErrStopping. Every call that ends here is
 // appended to "calls".
-func (s *Stream) match(message *kvpb.Responses, calls []*Call) []*Call {
+func (s *Stream) match(message *kvpb.Responses, connection Connection, calls []*Call) []*Call {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,7 +150,7 @@ func (s *Stream) match(message *kvpb.Responses, calls []*Call) []*Call {
 			s.forget(c)
 			c.stage = completed
 			c.Fate = Answered
-			c.Response, c.AnsweredAt = response, now
+			c.Response, c.AnsweredAt, c.Connection = response, now, connection
 			calls = append(calls, c)
 		case isGoAway(response):
 			s.refusal = ErrStopping

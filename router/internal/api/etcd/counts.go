@@ -16,10 +16,10 @@ import (
 
 // countKey names the pages of one list.
 type countKey struct {
-	space unique.Handle[spaceID]
-	era   uint64
-	bound core.Position
-	end   string
+	space   unique.Handle[spaceID]
+	history history
+	bound   core.Position
+	end     string
 }
 
 // count is the number of keys from an entry up to the end of a list.
@@ -29,7 +29,7 @@ type count struct {
 }
 
 func (c *cursor) countKey() countKey {
-	return countKey{c.reader.space.handle, c.reader.head.Era, c.bound, string(c.end)}
+	return countKey{c.reader.space.handle, c.reader.head.history, c.bound, string(c.end)}
 }
 
 // total returns the number of keys from "start" on, of which the cursor has passed some.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
@@ -29,6 +30,8 @@ type testShard struct {
 	route    Route
 	hook     hook
 	requests int
+	// connection is the one that answers.
+	connection callstream.Connection
 	// scanned counts the records of all pages.
 	scanned int
 	// changed is closed and replaced whenever a record may have changed.
@@ -51,6 +54,7 @@ func (s *testShard) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, er
 	s.mu.Lock()
 	s.requests++
 	intercept := s.hook
+	s.connection.Report(ctx)
 	s.mu.Unlock()
 	if intercept == nil {
 		return calls.Unwrap(s.apply(r))
@@ -74,16 +78,20 @@ func (s *testShard) update(wake bool, change func()) {
 	}
 }
 
-// Wait also returns "not changed" after a recovery, as a real wait does in the end.
+// Wait also returns "not changed" after a recovery or on a new connection, as a real wait does in the end.
 func (s *testShard) Wait(ctx context.Context, key []byte, seen uint64) (*kvpb.WaitResponse, error) {
-	for route := s.Route(key); ; {
+	s.mu.Lock()
+	route, first := s.route, s.connection
+	s.mu.Unlock()
+	for {
 		s.mu.Lock()
-		changed := s.changed
+		changed, connection := s.changed, s.connection
 		s.mu.Unlock()
+		connection.Report(ctx)
 		if version := s.store.Get(string(key)).Version; version != seen {
 			return &kvpb.WaitResponse{Changed: true, Version: version}, nil
 		}
-		if s.Route(key) != route {
+		if s.Route(key) != route || connection != first {
 			return &kvpb.WaitResponse{}, nil
 		}
 		select {
@@ -117,6 +125,9 @@ func (s *testShard) recover() {
 	s.store.Recover()
 	s.update(true, func() { s.route.Generation++ })
 }
+
+// reconnect is an election or a broken connection.
+func (s *testShard) reconnect() { s.update(true, func() { s.connection++ }) }
 
 // cost returns the round trips of a function, and the records that it has scanned.
 func (s *testShard) cost(f func()) (requests, scanned int) {

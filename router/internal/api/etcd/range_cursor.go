@@ -12,7 +12,6 @@ import (
 
 // keyState is a key as a read sees it. A version of zero means that it does not exist.
 type keyState struct {
-	key []byte
 	wanted
 	create, version, lease int64
 }
@@ -129,7 +128,7 @@ func (c *cursor) add(key, record []byte) error {
 	if err != nil {
 		return err
 	}
-	c.page = append(c.page, keyState{key: key})
+	c.page = append(c.page, keyState{wanted: wanted{key: key}})
 	if last := len(c.page) - 1; !c.resolve(last, &e) {
 		c.page = c.page[:last]
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	core "github.com/miruvor/miruvor/shard/etcd"
@@ -75,7 +76,8 @@ type spaceID struct {
 // in the route's present generation, and the head is not older than that command. Otherwise it sends the empty command.
 //
 // A return of all stores to an earlier state leaves the stamp right. So each command also carries the latest revision that this
-// router has seen, and a head that lacks it is not accepted either.
+// router has seen, and a head that lacks it is not accepted either. Other routers may have taken the etcd past that
+// revision again, which only the [witness] shows.
 type space struct {
 	*spaces
 	shares
@@ -87,8 +89,9 @@ type space struct {
 
 	stamped atomic.Pointer[stampCheck]
 	seen    seenHead
+	witness latestWitness
 	skips   atomic.Pointer[knownSkips]
-	// stamping is held while the empty command is under way, so that concurrent reads send only one.
+	// stamping is held while the empty command or a check of the witness is under way, so that concurrent reads send only one.
 	stamping chan struct{}
 	// relieving is set from a compaction for a full quota until the next is due.
 	relieving atomic.Bool
@@ -127,6 +130,7 @@ type head struct {
 
 	// version is that of its record.
 	version uint64
+	history history
 	skips   core.Skips
 }
 
@@ -150,7 +154,7 @@ func (s *space) fetch(ctx context.Context, keys ...[]byte) (head, []*kvpb.GetRes
 	}
 	for range maxReads {
 		seen := s.seen.get()
-		records, err := s.fetchRecords(ctx, &kvpb.FetchRequest{Keys: all})
+		records, connection, err := s.fetchRecords(ctx, &kvpb.FetchRequest{Keys: all})
 		if err != nil {
 			return head{}, nil, err
 		}
@@ -162,7 +166,7 @@ func (s *space) fetch(ctx context.Context, keys ...[]byte) (head, []*kvpb.GetRes
 			}
 			continue
 		}
-		h, current, err := s.checkHead(ctx, first.Value, first.Version, seen)
+		h, current, err := s.checkHead(ctx, first.Value, first.Version, connection, seen)
 		if err == nil && current && last.Version != first.Version {
 			var later core.Head
 			later, err = core.DecodeHead(last.Value)
@@ -175,9 +179,10 @@ func (s *space) fetch(ctx context.Context, keys ...[]byte) (head, []*kvpb.GetRes
 	return head{}, nil, errJumped
 }
 
-func (s *space) fetchRecords(ctx context.Context, ask *kvpb.FetchRequest) ([]*kvpb.GetResponse, error) {
+func (s *space) fetchRecords(ctx context.Context, ask *kvpb.FetchRequest) ([]*kvpb.GetResponse, callstream.Connection, error) {
+	ctx, trace := callstream.WithTrace(ctx)
 	response, err := s.do(ctx, &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: ask}}, max(0, int(ask.MaxBytes)-fetchSlackBytes))
-	return response.GetFetch().GetRecords(), err
+	return response.GetFetch().GetRecords(), trace.Connection(), err
 }
 
 // scan reads one page of records, linearizably. The records count towards the caller's rate, because a count returns none.
@@ -190,19 +195,22 @@ func (s *space) scan(ctx context.Context, start, end []byte, limit, maxBytes int
 
 // checkHead decodes the head's record after a linearizable read. If "current" is false, any jump that was due has now
 // happened. The caller must then discard what it has read, and read again. "seen" must be from before the read.
-func (s *space) checkHead(ctx context.Context, value []byte, version uint64, seen core.Seen) (h head, current bool, err error) {
-	h.version = version
+func (s *space) checkHead(ctx context.Context, value []byte, version uint64, over callstream.Connection, seen core.Seen) (h head, current bool, err error) {
 	if h.Head, err = core.DecodeHead(value); err != nil {
 		return h, false, err
 	}
+	h.version, h.history = version, history{h.Era, over}
+	// The witness comes first. If a jump has cleared it, "checked" is then of that jump, and rejects a head from before.
+	witnessed := s.witness.get()
 	checked := s.stamped.Load()
 	stamped := h.Stamp.Version == version && s.isPresent(checked) && h.Revision >= checked.revision
 	if stamped {
-		if h.skips, err = s.skipsOf(ctx, &h.Head); err != nil {
+		if h.skips, err = s.skipsOf(ctx, &h); err != nil {
 			return h, false, err
 		}
 	}
-	if stamped && !seen.IsLost(&h.Head, h.skips) {
+	needsCommand := !stamped || seen.IsLost(&h.Head, h.skips)
+	if !needsCommand && witnessed.allows(over) {
 		s.seen.note(h.Revision, version)
 		return h, true, nil
 	}
@@ -212,8 +220,11 @@ func (s *space) checkHead(ctx context.Context, value []byte, version uint64, see
 	case <-ctx.Done():
 		return h, false, ctx.Err()
 	}
-	if s.stamped.Load() == checked {
+	if needsCommand && s.stamped.Load() == checked {
 		_, err = s.send(ctx, &core.Command{Kind: core.Nothing})
+	}
+	if err == nil && !witnessed.allows(over) && s.witness.get() == witnessed {
+		err = s.checkWitness(ctx, witnessed)
 	}
 	return h, false, err
 }
@@ -241,7 +252,7 @@ func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error)
 		return out, toEtcd(out.Refusal)
 	}
 	s.seen.note(out.Revision, response.GetGeneric().GetVersion())
-	if checked := s.stamped.Load(); checked == nil || checked.Formation != formation || c.Kind == core.Nothing {
+	if checked := s.stamped.Load(); checked == nil || checked.Formation != formation || c.Kind == core.Nothing || c.Kind == core.Jump {
 		s.stamped.Store(&stampCheck{formation, out.Revision})
 	}
 	return out, nil

@@ -7,25 +7,26 @@ import (
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
-// knownSkips has the skips of an etcd (E10). They change only with the head's era or its number of jumps.
+// knownSkips has the skips of an etcd (E10). Within a history, they change only with the head's number of jumps.
 type knownSkips struct {
-	era, jumps uint64
-	skips      core.Skips
+	history history
+	jumps   uint64
+	skips   core.Skips
 }
 
 // skipsOf returns all skips up to a head, and perhaps later ones.
-func (s *space) skipsOf(ctx context.Context, h *core.Head) (core.Skips, error) {
+func (s *space) skipsOf(ctx context.Context, h *head) (core.Skips, error) {
 	if h.Jumps == 0 {
 		return nil, nil
 	}
-	if known := s.skips.Load(); known != nil && known.era == h.Era && known.jumps == h.Jumps {
+	if known := s.skips.Load(); known != nil && known.history == h.history && known.jumps == h.Jumps {
 		return known.skips, nil
 	}
-	records, err := s.fetchRecords(ctx, &kvpb.FetchRequest{Keys: [][]byte{s.keys.Skips()}})
+	records, _, err := s.fetchRecords(ctx, &kvpb.FetchRequest{Keys: [][]byte{s.keys.Skips()}})
 	if err != nil {
 		return nil, err
 	}
-	known := &knownSkips{era: h.Era, jumps: h.Jumps}
+	known := &knownSkips{history: h.history, jumps: h.Jumps}
 	if records[0].Found {
 		if known.skips, err = core.DecodeSkips(records[0].Value); err != nil {
 			return nil, err
@@ -42,13 +43,15 @@ func (h *head) isCompacted(revision int64) bool { return revision < h.Floor || h
 // then causes the skip that is due, so that the client learns of the loss even if the etcd is idle.
 func (s *space) headForWatch(ctx context.Context, start int64) (head, error) {
 	h, err := s.head(ctx)
-	if err != nil || start <= h.Revision+1 {
+	if err == nil && start > h.Revision+1 {
+		if _, err = s.send(ctx, &core.Command{Kind: core.Nothing}); err == nil {
+			h, err = s.head(ctx)
+		}
+	}
+	if err != nil {
 		return h, err
 	}
-	if _, err := s.send(ctx, &core.Command{Kind: core.Nothing}); err != nil {
-		return h, err
-	}
-	return s.head(ctx)
+	return h, s.witnessHead(ctx, h)
 }
 
 // cancelSkipped ends the watches whose start has been skipped, before they get any later event.

@@ -95,6 +95,7 @@ func TestAHeadFromBeforeTheJumpIsNotAcceptedAfterIt(t *testing.T) {
 // returnTo makes all later requests reach another shard, which the test has given the first writes of this one.
 func (s *testShard) returnTo(snapshot *testShard) {
 	s.intercept(func(r *kvpb.Request, _ func() *kvpb.Response) *kvpb.Response { return snapshot.apply(r) })
+	s.reconnect()
 }
 
 func TestARouterThatHasSeenALostRevisionCausesTheJump(t *testing.T) {

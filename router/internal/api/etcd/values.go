@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"bytes"
 	"context"
 	"math/rand/v2"
 	"unique"
@@ -18,11 +19,11 @@ type change struct {
 	kv mvccpb.KeyValue
 }
 
-// valueKey names a record that never changes. A position alone gets another value after a restore.
+// valueKey names a record that never changes. A position alone gets another value after a restore, or a return to snapshots.
 type valueKey struct {
-	space unique.Handle[spaceID]
-	era   uint64
-	at    core.Position
+	space   unique.Handle[spaceID]
+	history history
+	at      core.Position
 }
 
 // wanted is a change that a read needs.
@@ -30,7 +31,11 @@ type wanted struct {
 	at core.Position
 	// size is the length of its value, or zero if that is unknown.
 	size int
+	// key is that of the entry which has named the position, or nil. The caller's permissions cover no other one.
+	key []byte
 }
+
+func (w *wanted) matches(c *change) bool { return w.key == nil || bytes.Equal(w.key, c.Key) }
 
 // changes returns the changes at some positions up to h's revision, and nil for those that have been trimmed.
 func (s *space) changes(ctx context.Context, h head, at []core.Position) ([]*change, error) {
@@ -45,14 +50,14 @@ func (s *space) changes(ctx context.Context, h head, at []core.Position) ([]*cha
 }
 
 // visitChanges is like changes, but holds only one response at a time. It visits in any order, and updates the sizes.
-// It fails with errJumped if it has to read, and the etcd has left h's era.
+// It fails with errJumped if it has to read, and the etcd has left h's era or has another key at a position.
 //
 // The records never change, so it reads them unconfirmed. A deposed leader may lack one, and only a confirmed read shows
 // that a record is absent.
 func (s *space) visitChanges(ctx context.Context, h head, all []wanted, visit func(i int, c *change) error) error {
 	var missing []int
 	for i, w := range all {
-		if c, ok := s.values.get(valueKey{s.handle, h.Era, w.at}); !ok {
+		if c, ok := s.values.get(valueKey{s.handle, h.history, w.at}); !ok || !w.matches(c) {
 			missing = append(missing, i)
 		} else if err := visit(i, c); err != nil {
 			return err
@@ -94,13 +99,12 @@ func (f *valueFetch) next(ctx context.Context) error {
 	batch := f.queue[:len(ask.Keys)]
 	f.queue = f.queue[len(batch):]
 	ask.Keys, ask.MaxBytes = append(ask.Keys, s.headKey), uint32(size+fetchSlackBytes)
-	records, err := s.fetchRecords(ctx, ask)
+	records, connection, err := s.fetchRecords(ctx, ask)
 	if err != nil {
 		return err
 	}
 	last := records[len(batch)]
-	later, err := core.DecodeHead(last.Value)
-	sameEra := err == nil && later.Era == f.head.Era && later.Stamp.Version == last.Version
+	_, sameEra := headInEra(last, f.head.Era)
 	for n, i := range batch {
 		switch r := records[n]; {
 		case isOmitted(r) || isOmitted(last):
@@ -111,6 +115,9 @@ func (f *valueFetch) next(ctx context.Context) error {
 		case !sameEra:
 			return errJumped
 		default:
+			if connection == f.head.history.connection {
+				s.witness.note(&f.head, f.all[i].at, r.Value)
+			}
 			if err := f.accept(i, r); err != nil {
 				return err
 			}
@@ -129,6 +136,9 @@ func (f *valueFetch) accept(i int, r *kvpb.GetResponse) error {
 	if err != nil {
 		return err
 	}
+	if !f.all[i].matches(c) {
+		return errJumped
+	}
 	// A list that is larger than the cache would evict each value before it is needed again, and all others too.
 	if weight := weightOf(r.Value); len(f.all) < minBulkValues || !f.space.values.isFull(weight) || rand.IntN(bulkValuesPerCached) == 0 {
 		f.space.cacheChange(f.head, c, weight)
@@ -136,7 +146,7 @@ func (f *valueFetch) accept(i int, r *kvpb.GetResponse) error {
 	return f.visit(i, c)
 }
 
-// remember decodes and caches the value of an `r` record that was read in h's era. It keeps the bytes.
+// remember decodes and caches the value of an `r` record that was read in h's history. It keeps the bytes.
 func (s *space) remember(h head, record []byte) (*change, error) {
 	c, err := decodeChange(record)
 	if err == nil {
@@ -146,7 +156,7 @@ func (s *space) remember(h head, record []byte) (*change, error) {
 }
 
 func (s *space) cacheChange(h head, c *change, weight int) {
-	s.values.put(s.id.name, valueKey{s.handle, h.Era, c.At}, c, weight)
+	s.values.put(s.id.name, valueKey{s.handle, h.history, c.At}, c, weight)
 }
 
 func weightOf(record []byte) int { return cap(record) + cachedBytes }

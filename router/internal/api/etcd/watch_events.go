@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
 	core "github.com/miruvor/miruvor/shard/etcd"
@@ -48,7 +49,8 @@ func (s *space) readEvents(ctx context.Context, from, to core.Position, confirme
 		ask.End = s.keys.Change(to)
 	}
 	seen := s.seen.get()
-	response, err := s.cluster.Do(ctx, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
+	traced, trace := callstream.WithTrace(ctx)
+	response, err := s.cluster.Do(traced, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +58,7 @@ func (s *space) readEvents(ctx context.Context, from, to core.Position, confirme
 	page, records := &eventPage{from: from, to: from}, scanned.Records
 	if last := len(records) - 1; last >= 0 && s.keys.IsHead(records[last].Key) {
 		var current bool
-		if page.head, current, err = s.checkHead(ctx, records[last].Value, records[last].Version, seen); err == nil && !current {
+		if page.head, current, err = s.checkHead(ctx, records[last].Value, records[last].Version, trace.Connection(), seen); err == nil && !current {
 			return nil, errJumped
 		}
 		page.to, records = core.After(page.head.Revision), records[:last]
@@ -76,6 +78,8 @@ func (s *space) readEvents(ctx context.Context, from, to core.Position, confirme
 	switch {
 	case err != nil:
 		return nil, err
+	case page.head.history.connection != trace.Connection(): // The head vouches only for its own history.
+		return nil, errJumped
 	case core.After(page.head.Revision).Before(from):
 		return nil, errReplaced
 	case !page.head.HoldsEvents(from.Revision):
@@ -86,6 +90,9 @@ func (s *space) readEvents(ctx context.Context, from, to core.Position, confirme
 		if page.changes[i], err = s.remember(page.head, r.Value); err != nil {
 			return nil, err
 		}
+	}
+	if last := len(records) - 1; last >= 0 {
+		s.witness.note(&page.head, page.changes[last].At, records[last].Value)
 	}
 	return page, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	core "github.com/miruvor/miruvor/shard/etcd"
@@ -49,15 +50,15 @@ func startFollower(hub *watchHub, sp *space, at head) *follower {
 		hub: hub, space: sp, stop: stop, urged: make(chan struct{}, 1), readingOld: make(chan struct{}, 1), events: keptEvents{namespace: sp.id.name},
 		next: core.After(at.Revision), head: &at, index: newWatchIndex(), streams: map[*watchStream]struct{}{}, asking: map[*watchStream]struct{}{},
 	}
-	go f.follow(ctx, f.next, at.version)
+	go f.follow(ctx, f.next, versionOf(&at))
 	go f.checkLeader(ctx)
 	return f
 }
 
 // follow reads from a position on. "seen" is the version of the head that precedes it.
-func (f *follower) follow(ctx context.Context, from core.Position, seen uint64) {
+func (f *follower) follow(ctx context.Context, from core.Position, seen headVersion) {
 	var (
-		wait    = headWait{space: f.space, ended: make(chan uint64, 1)}
+		wait    = headWait{space: f.space, ended: make(chan headVersion, 1)}
 		pace    followPace
 		round   scanRound
 		scanNow bool
@@ -83,7 +84,7 @@ func (f *follower) follow(ctx context.Context, from core.Position, seen uint64) 
 			f.hub.recent.add(&f.events, page)
 			f.publish(page)
 		}
-		from, seen = page.to, page.head.version
+		from, seen = page.to, versionOf(&page.head)
 		if scanNow = from.Before(core.After(page.head.Revision)); scanNow {
 			continue
 		}
@@ -95,16 +96,24 @@ func (f *follower) follow(ctx context.Context, from core.Position, seen uint64) 
 	}
 }
 
+// headVersion is the version of a head's record. On another connection it may be that of another head (E13).
+type headVersion struct {
+	version    uint64
+	connection callstream.Connection
+}
+
+func versionOf(h *head) headVersion { return headVersion{h.version, h.history.connection} }
+
 // headWait keeps at most one Wait at the store. It stays there during scans that were urged, which saves canceling it.
 type headWait struct {
 	space *space
 	sent  bool
-	ended chan uint64 // the version that may be outdated, or zero
+	ended chan headVersion // the version that may be outdated, or zero
 }
 
 // until returns when the head's version may differ from "seen", or a scan is urged. It also returns when the shard has
 // a new formation, because a recovery that has kept the head needs a jump all the same. It returns false if ctx has ended.
-func (w *headWait) until(ctx context.Context, seen uint64, urged <-chan struct{}) bool {
+func (w *headWait) until(ctx context.Context, seen headVersion, urged <-chan struct{}) bool {
 	for ctx.Err() == nil {
 		if !w.sent {
 			w.sent = true
@@ -124,12 +133,13 @@ func (w *headWait) until(ctx context.Context, seen uint64, urged <-chan struct{}
 	return false
 }
 
-func (w *headWait) send(ctx context.Context, seen uint64) {
-	switch response, err := w.space.cluster.Wait(ctx, w.space.headKey, seen); {
+func (w *headWait) send(ctx context.Context, seen headVersion) {
+	traced, trace := callstream.WithTrace(ctx)
+	switch response, err := w.space.cluster.Wait(traced, w.space.headKey, seen.version); {
 	case err != nil:
 		pause(ctx, watchRetryPause)
-	case !response.GetChanged() && w.space.isPresent(w.space.stamped.Load()):
-		seen = 0
+	case !response.GetChanged() && w.space.isPresent(w.space.stamped.Load()) && trace.Connection() == seen.connection:
+		seen = headVersion{}
 	}
 	w.ended <- seen
 }

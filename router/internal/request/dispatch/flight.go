@@ -238,6 +238,7 @@ func (f *flight) Settled(c *callstream.Call) {
 		f.took = time.Duration(c.Response.TookUs) * time.Microsecond
 		c.Response.TookUs = 0 // This field is internal. Clients measure the total time themselves.
 		f.cost.take(c.Response)
+		f.reportConnection(c)
 		f.traceSent(c)
 		f.handleResponse(c.Response)
 	case callstream.Unsent:

@@ -20,10 +20,7 @@ type LocalStore interface {
 // recorded like any other.
 func (f *flight) readLocally(c *callstream.Call) bool {
 	d := f.dispatcher
-	if d.local == nil || !readsKeys(f.req) {
-		return false
-	}
-	if cluster, store := d.local.Identity(); store != f.attempts.Store || cluster != d.cache.Cluster() {
+	if !readsKeys(f.req) || !f.isLocal() {
 		return false
 	}
 	// Take the start time as an offset from f.began. time.Since is cheaper than time.Now, because it reads only the
@@ -39,6 +36,29 @@ func (f *flight) readLocally(c *callstream.Call) bool {
 	c.SentAt, c.AnsweredAt = f.began.Add(began), f.began.Add(ended)
 	d.metrics.localReads.Inc()
 	return true
+}
+
+// isLocal reports whether the attempt goes to the store in this process.
+func (f *flight) isLocal() bool {
+	d := f.dispatcher
+	if d.local == nil {
+		return false
+	}
+	cluster, store := d.local.Identity()
+	return store == f.attempts.Store && cluster == d.cache.Cluster()
+}
+
+// reportConnection serves a [callstream.Trace] of the reads that an etcd makes. The local store answers some of them without
+// its stream, and cannot lose anything that this process remembers. So all its answers count as those of no connection.
+func (f *flight) reportConnection(c *callstream.Call) {
+	if f.req.GetFetch() == nil && f.req.GetScanPage() == nil && f.req.GetWait() == nil {
+		return
+	}
+	connection := c.Connection
+	if f.isLocal() {
+		connection = 0
+	}
+	connection.Report(f.ctx)
 }
 
 func readsKeys(r *kvpb.Request) bool {
