@@ -881,7 +881,11 @@ type Expiry struct {
 	//	*Expiry_AtMs
 	//	*Expiry_Keep
 	//	*Expiry_Never
-	Is            isExpiry_Is `protobuf_oneof:"is"`
+	Is isExpiry_Is `protobuf_oneof:"is"`
+	// Makes the key a lease, which its owner renews. After an outage or an election a lease is kept for 10 s, so
+	// that its owner can get through. It counts with ttl_ms in a single Put or Expire of a string, from feature
+	// level 16 on. Otherwise the TTL is a plain one.
+	Lease         bool `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -955,6 +959,13 @@ func (x *Expiry) GetNever() bool {
 		if x, ok := x.Is.(*Expiry_Never); ok {
 			return x.Never
 		}
+	}
+	return false
+}
+
+func (x *Expiry) GetLease() bool {
+	if x != nil {
+		return x.Lease
 	}
 	return false
 }
@@ -7287,7 +7298,10 @@ type ScanPageRequest struct {
 	// Return stamps. A store of 1.0.0-rc.4 ignores this.
 	WithStamps bool `protobuf:"varint,92,opt,name=with_stamps,json=withStamps,proto3" json:"with_stamps,omitempty"`
 	// With with_stamps: return no records.
-	OnlyStamps    bool `protobuf:"varint,93,opt,name=only_stamps,json=onlyStamps,proto3" json:"only_stamps,omitempty"`
+	OnlyStamps bool `protobuf:"varint,93,opt,name=only_stamps,json=onlyStamps,proto3" json:"only_stamps,omitempty"`
+	// The range holds the entries of an etcd's keys. Of the other fields, only limit, max_bytes and unconfirmed apply.
+	// A store of 1.0.0-rc.4 ignores this, and returns all records of the range.
+	Etcd          *EtcdScan `protobuf:"bytes,94,opt,name=etcd,proto3" json:"etcd,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7427,6 +7441,138 @@ func (x *ScanPageRequest) GetOnlyStamps() bool {
 	return false
 }
 
+func (x *ScanPageRequest) GetEtcd() *EtcdScan {
+	if x != nil {
+		return x.Etcd
+	}
+	return nil
+}
+
+// EtcdScan asks for the entries of the keys that may have existed before a position, even if they were deleted since.
+type EtcdScan struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Revision int64                  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Sub      uint32                 `protobuf:"varint,2,opt,name=sub,proto3" json:"sub,omitempty"`
+	// The store may count the keys that did exist, in place of returning them.
+	OnlyCounts    bool `protobuf:"varint,3,opt,name=only_counts,json=onlyCounts,proto3" json:"only_counts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EtcdScan) Reset() {
+	*x = EtcdScan{}
+	mi := &file_kvpb_kv_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EtcdScan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EtcdScan) ProtoMessage() {}
+
+func (x *EtcdScan) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EtcdScan.ProtoReflect.Descriptor instead.
+func (*EtcdScan) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *EtcdScan) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *EtcdScan) GetSub() uint32 {
+	if x != nil {
+		return x.Sub
+	}
+	return 0
+}
+
+func (x *EtcdScan) GetOnlyCounts() bool {
+	if x != nil {
+		return x.OnlyCounts
+	}
+	return false
+}
+
+// EtcdPage is the part of a page that answers an EtcdScan.
+type EtcdPage struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Counted uint32                 `protobuf:"varint,1,opt,name=counted,proto3" json:"counted,omitempty"`
+	// The number of records that the store has read.
+	Visited uint32 `protobuf:"varint,2,opt,name=visited,proto3" json:"visited,omitempty"`
+	// With more: the start of the next page.
+	Next          []byte `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EtcdPage) Reset() {
+	*x = EtcdPage{}
+	mi := &file_kvpb_kv_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EtcdPage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EtcdPage) ProtoMessage() {}
+
+func (x *EtcdPage) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EtcdPage.ProtoReflect.Descriptor instead.
+func (*EtcdPage) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *EtcdPage) GetCounted() uint32 {
+	if x != nil {
+		return x.Counted
+	}
+	return 0
+}
+
+func (x *EtcdPage) GetVisited() uint32 {
+	if x != nil {
+		return x.Visited
+	}
+	return 0
+}
+
+func (x *EtcdPage) GetNext() []byte {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 // Targets lists shards with their epochs, in ascending order of IDs. The lists have one length.
 type Targets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7439,7 +7585,7 @@ type Targets struct {
 
 func (x *Targets) Reset() {
 	*x = Targets{}
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7451,7 +7597,7 @@ func (x *Targets) String() string {
 func (*Targets) ProtoMessage() {}
 
 func (x *Targets) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7464,7 +7610,7 @@ func (x *Targets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Targets.ProtoReflect.Descriptor instead.
 func (*Targets) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Targets) GetShards() []uint64 {
@@ -7506,14 +7652,16 @@ type ScanPageResponse struct {
 	// With with_stamps: one for each shard of the page.
 	Stamps []*PageStamp `protobuf:"bytes,32,rep,name=stamps,proto3" json:"stamps,omitempty"`
 	// With counted_namespace.
-	Counters      *CountersResponse `protobuf:"bytes,33,opt,name=counters,proto3" json:"counters,omitempty"`
+	Counters *CountersResponse `protobuf:"bytes,33,opt,name=counters,proto3" json:"counters,omitempty"`
+	// With etcd. It replaces last.
+	Etcd          *EtcdPage `protobuf:"bytes,34,opt,name=etcd,proto3" json:"etcd,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanPageResponse) Reset() {
 	*x = ScanPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7525,7 +7673,7 @@ func (x *ScanPageResponse) String() string {
 func (*ScanPageResponse) ProtoMessage() {}
 
 func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7538,7 +7686,7 @@ func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageResponse.ProtoReflect.Descriptor instead.
 func (*ScanPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ScanPageResponse) GetRecords() []*Record {
@@ -7604,6 +7752,13 @@ func (x *ScanPageResponse) GetCounters() *CountersResponse {
 	return nil
 }
 
+func (x *ScanPageResponse) GetEtcd() *EtcdPage {
+	if x != nil {
+		return x.Etcd
+	}
+	return nil
+}
+
 // PageStamp shows whether the keys that a page has passed in one shard have changed since an earlier page.
 type PageStamp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7620,7 +7775,7 @@ type PageStamp struct {
 
 func (x *PageStamp) Reset() {
 	*x = PageStamp{}
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7632,7 +7787,7 @@ func (x *PageStamp) String() string {
 func (*PageStamp) ProtoMessage() {}
 
 func (x *PageStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7645,7 +7800,7 @@ func (x *PageStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageStamp.ProtoReflect.Descriptor instead.
 func (*PageStamp) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PageStamp) GetShard() uint64 {
@@ -7689,7 +7844,7 @@ type DeletePageRequest struct {
 
 func (x *DeletePageRequest) Reset() {
 	*x = DeletePageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7701,7 +7856,7 @@ func (x *DeletePageRequest) String() string {
 func (*DeletePageRequest) ProtoMessage() {}
 
 func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7714,7 +7869,7 @@ func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageRequest.ProtoReflect.Descriptor instead.
 func (*DeletePageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DeletePageRequest) GetStart() []byte {
@@ -7749,7 +7904,7 @@ type DeletePageResponse struct {
 
 func (x *DeletePageResponse) Reset() {
 	*x = DeletePageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7761,7 +7916,7 @@ func (x *DeletePageResponse) String() string {
 func (*DeletePageResponse) ProtoMessage() {}
 
 func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7774,7 +7929,7 @@ func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageResponse.ProtoReflect.Descriptor instead.
 func (*DeletePageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DeletePageResponse) GetDeleted() uint32 {
@@ -7816,7 +7971,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7828,7 +7983,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7841,7 +7996,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *WatchRequest) GetKey() []byte {
@@ -7922,7 +8077,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7934,7 +8089,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7947,7 +8102,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -8001,7 +8156,7 @@ type WatchesRequest struct {
 
 func (x *WatchesRequest) Reset() {
 	*x = WatchesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8013,7 +8168,7 @@ func (x *WatchesRequest) String() string {
 func (*WatchesRequest) ProtoMessage() {}
 
 func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8026,7 +8181,7 @@ func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesRequest.ProtoReflect.Descriptor instead.
 func (*WatchesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *WatchesRequest) GetControls() []*WatchControl {
@@ -8053,7 +8208,7 @@ type WatchControl struct {
 
 func (x *WatchControl) Reset() {
 	*x = WatchControl{}
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8065,7 +8220,7 @@ func (x *WatchControl) String() string {
 func (*WatchControl) ProtoMessage() {}
 
 func (x *WatchControl) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8078,7 +8233,7 @@ func (x *WatchControl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchControl.ProtoReflect.Descriptor instead.
 func (*WatchControl) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *WatchControl) GetId() uint64 {
@@ -8118,7 +8273,7 @@ type WatchesResponse struct {
 
 func (x *WatchesResponse) Reset() {
 	*x = WatchesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8130,7 +8285,7 @@ func (x *WatchesResponse) String() string {
 func (*WatchesResponse) ProtoMessage() {}
 
 func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8143,7 +8298,7 @@ func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesResponse.ProtoReflect.Descriptor instead.
 func (*WatchesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *WatchesResponse) GetMessages() []*WatchMessage {
@@ -8165,7 +8320,7 @@ type WatchMessage struct {
 
 func (x *WatchMessage) Reset() {
 	*x = WatchMessage{}
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8177,7 +8332,7 @@ func (x *WatchMessage) String() string {
 func (*WatchMessage) ProtoMessage() {}
 
 func (x *WatchMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8190,7 +8345,7 @@ func (x *WatchMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMessage.ProtoReflect.Descriptor instead.
 func (*WatchMessage) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *WatchMessage) GetId() uint64 {
@@ -8243,7 +8398,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8255,7 +8410,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8268,7 +8423,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Change) GetKind() ChangeKind {
@@ -8363,7 +8518,7 @@ type FeedPosition struct {
 
 func (x *FeedPosition) Reset() {
 	*x = FeedPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8375,7 +8530,7 @@ func (x *FeedPosition) String() string {
 func (*FeedPosition) ProtoMessage() {}
 
 func (x *FeedPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8388,7 +8543,7 @@ func (x *FeedPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPosition.ProtoReflect.Descriptor instead.
 func (*FeedPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *FeedPosition) GetGeneration() uint32 {
@@ -8442,7 +8597,7 @@ type FeedPageRequest struct {
 
 func (x *FeedPageRequest) Reset() {
 	*x = FeedPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8454,7 +8609,7 @@ func (x *FeedPageRequest) String() string {
 func (*FeedPageRequest) ProtoMessage() {}
 
 func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8467,7 +8622,7 @@ func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageRequest.ProtoReflect.Descriptor instead.
 func (*FeedPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *FeedPageRequest) GetAfter() *FeedPosition {
@@ -8553,7 +8708,7 @@ type FeedFilter struct {
 
 func (x *FeedFilter) Reset() {
 	*x = FeedFilter{}
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8565,7 +8720,7 @@ func (x *FeedFilter) String() string {
 func (*FeedFilter) ProtoMessage() {}
 
 func (x *FeedFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8578,7 +8733,7 @@ func (x *FeedFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedFilter.ProtoReflect.Descriptor instead.
 func (*FeedFilter) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *FeedFilter) GetPrefixes() [][]byte {
@@ -8608,7 +8763,7 @@ type KeptValue struct {
 
 func (x *KeptValue) Reset() {
 	*x = KeptValue{}
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8620,7 +8775,7 @@ func (x *KeptValue) String() string {
 func (*KeptValue) ProtoMessage() {}
 
 func (x *KeptValue) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8633,7 +8788,7 @@ func (x *KeptValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptValue.ProtoReflect.Descriptor instead.
 func (*KeptValue) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *KeptValue) GetNumber() uint64 {
@@ -8678,7 +8833,7 @@ type FeedPageResponse struct {
 
 func (x *FeedPageResponse) Reset() {
 	*x = FeedPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8690,7 +8845,7 @@ func (x *FeedPageResponse) String() string {
 func (*FeedPageResponse) ProtoMessage() {}
 
 func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8703,7 +8858,7 @@ func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
 func (*FeedPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FeedPageResponse) GetChanges() []byte {
@@ -8769,7 +8924,7 @@ type CreateSnapshotRequest struct {
 
 func (x *CreateSnapshotRequest) Reset() {
 	*x = CreateSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8781,7 +8936,7 @@ func (x *CreateSnapshotRequest) String() string {
 func (*CreateSnapshotRequest) ProtoMessage() {}
 
 func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8794,7 +8949,7 @@ func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*CreateSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *CreateSnapshotRequest) GetStart() []byte {
@@ -8838,7 +8993,7 @@ type CreateSnapshotResponse struct {
 
 func (x *CreateSnapshotResponse) Reset() {
 	*x = CreateSnapshotResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8850,7 +9005,7 @@ func (x *CreateSnapshotResponse) String() string {
 func (*CreateSnapshotResponse) ProtoMessage() {}
 
 func (x *CreateSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8863,7 +9018,7 @@ func (x *CreateSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*CreateSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *CreateSnapshotResponse) GetToken() []byte {
@@ -8894,7 +9049,7 @@ type GetSnapshotRequest struct {
 
 func (x *GetSnapshotRequest) Reset() {
 	*x = GetSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8906,7 +9061,7 @@ func (x *GetSnapshotRequest) String() string {
 func (*GetSnapshotRequest) ProtoMessage() {}
 
 func (x *GetSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8919,7 +9074,7 @@ func (x *GetSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*GetSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GetSnapshotRequest) GetToken() []byte {
@@ -8962,7 +9117,7 @@ type ScanSnapshotRequest struct {
 
 func (x *ScanSnapshotRequest) Reset() {
 	*x = ScanSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8974,7 +9129,7 @@ func (x *ScanSnapshotRequest) String() string {
 func (*ScanSnapshotRequest) ProtoMessage() {}
 
 func (x *ScanSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8987,7 +9142,7 @@ func (x *ScanSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ScanSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ScanSnapshotRequest) GetToken() []byte {
@@ -9013,7 +9168,7 @@ type ReleaseSnapshotRequest struct {
 
 func (x *ReleaseSnapshotRequest) Reset() {
 	*x = ReleaseSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9025,7 +9180,7 @@ func (x *ReleaseSnapshotRequest) String() string {
 func (*ReleaseSnapshotRequest) ProtoMessage() {}
 
 func (x *ReleaseSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9038,7 +9193,7 @@ func (x *ReleaseSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ReleaseSnapshotRequest) GetToken() []byte {
@@ -9056,7 +9211,7 @@ type ReleaseSnapshotResponse struct {
 
 func (x *ReleaseSnapshotResponse) Reset() {
 	*x = ReleaseSnapshotResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9068,7 +9223,7 @@ func (x *ReleaseSnapshotResponse) String() string {
 func (*ReleaseSnapshotResponse) ProtoMessage() {}
 
 func (x *ReleaseSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9081,7 +9236,7 @@ func (x *ReleaseSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
 }
 
 type CreateCutRequest struct {
@@ -9098,7 +9253,7 @@ type CreateCutRequest struct {
 
 func (x *CreateCutRequest) Reset() {
 	*x = CreateCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9110,7 +9265,7 @@ func (x *CreateCutRequest) String() string {
 func (*CreateCutRequest) ProtoMessage() {}
 
 func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9123,7 +9278,7 @@ func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutRequest.ProtoReflect.Descriptor instead.
 func (*CreateCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CreateCutRequest) GetHoldHistory() bool {
@@ -9165,7 +9320,7 @@ type CreateCutResponse struct {
 
 func (x *CreateCutResponse) Reset() {
 	*x = CreateCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9177,7 +9332,7 @@ func (x *CreateCutResponse) String() string {
 func (*CreateCutResponse) ProtoMessage() {}
 
 func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9190,7 +9345,7 @@ func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutResponse.ProtoReflect.Descriptor instead.
 func (*CreateCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *CreateCutResponse) GetToken() []byte {
@@ -9239,7 +9394,7 @@ type CutPosition struct {
 
 func (x *CutPosition) Reset() {
 	*x = CutPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9251,7 +9406,7 @@ func (x *CutPosition) String() string {
 func (*CutPosition) ProtoMessage() {}
 
 func (x *CutPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9264,7 +9419,7 @@ func (x *CutPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPosition.ProtoReflect.Descriptor instead.
 func (*CutPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CutPosition) GetRange() *metapb.HashRange {
@@ -9293,7 +9448,7 @@ type CutChangesRequest struct {
 
 func (x *CutChangesRequest) Reset() {
 	*x = CutChangesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9305,7 +9460,7 @@ func (x *CutChangesRequest) String() string {
 func (*CutChangesRequest) ProtoMessage() {}
 
 func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9318,7 +9473,7 @@ func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutChangesRequest.ProtoReflect.Descriptor instead.
 func (*CutChangesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *CutChangesRequest) GetToken() []byte {
@@ -9350,7 +9505,7 @@ type CutChangesResponse struct {
 
 func (x *CutChangesResponse) Reset() {
 	*x = CutChangesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9362,7 +9517,7 @@ func (x *CutChangesResponse) String() string {
 func (*CutChangesResponse) ProtoMessage() {}
 
 func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9375,7 +9530,7 @@ func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutChangesResponse.ProtoReflect.Descriptor instead.
 func (*CutChangesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *CutChangesResponse) GetRecords() []*Record {
@@ -9413,7 +9568,7 @@ type CollectionEdit struct {
 
 func (x *CollectionEdit) Reset() {
 	*x = CollectionEdit{}
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9425,7 +9580,7 @@ func (x *CollectionEdit) String() string {
 func (*CollectionEdit) ProtoMessage() {}
 
 func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9438,7 +9593,7 @@ func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionEdit.ProtoReflect.Descriptor instead.
 func (*CollectionEdit) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *CollectionEdit) GetKey() []byte {
@@ -9481,7 +9636,7 @@ type ScanCutRequest struct {
 
 func (x *ScanCutRequest) Reset() {
 	*x = ScanCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9493,7 +9648,7 @@ func (x *ScanCutRequest) String() string {
 func (*ScanCutRequest) ProtoMessage() {}
 
 func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9506,7 +9661,7 @@ func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
 func (*ScanCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ScanCutRequest) GetToken() []byte {
@@ -9532,7 +9687,7 @@ type ReleaseCutRequest struct {
 
 func (x *ReleaseCutRequest) Reset() {
 	*x = ReleaseCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9544,7 +9699,7 @@ func (x *ReleaseCutRequest) String() string {
 func (*ReleaseCutRequest) ProtoMessage() {}
 
 func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9557,7 +9712,7 @@ func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ReleaseCutRequest) GetToken() []byte {
@@ -9575,7 +9730,7 @@ type ReleaseCutResponse struct {
 
 func (x *ReleaseCutResponse) Reset() {
 	*x = ReleaseCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9587,7 +9742,7 @@ func (x *ReleaseCutResponse) String() string {
 func (*ReleaseCutResponse) ProtoMessage() {}
 
 func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9600,7 +9755,7 @@ func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
 }
 
 // Mode says who may write a shard.
@@ -9619,7 +9774,7 @@ type Mode struct {
 
 func (x *Mode) Reset() {
 	*x = Mode{}
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9631,7 +9786,7 @@ func (x *Mode) String() string {
 func (*Mode) ProtoMessage() {}
 
 func (x *Mode) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9644,7 +9799,7 @@ func (x *Mode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mode.ProtoReflect.Descriptor instead.
 func (*Mode) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Mode) GetKind() ModeKind {
@@ -9690,7 +9845,7 @@ type LossSigns struct {
 
 func (x *LossSigns) Reset() {
 	*x = LossSigns{}
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9702,7 +9857,7 @@ func (x *LossSigns) String() string {
 func (*LossSigns) ProtoMessage() {}
 
 func (x *LossSigns) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9715,7 +9870,7 @@ func (x *LossSigns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossSigns.ProtoReflect.Descriptor instead.
 func (*LossSigns) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *LossSigns) GetTimeMs() uint64 {
@@ -9753,7 +9908,7 @@ type SetModeRequest struct {
 
 func (x *SetModeRequest) Reset() {
 	*x = SetModeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9765,7 +9920,7 @@ func (x *SetModeRequest) String() string {
 func (*SetModeRequest) ProtoMessage() {}
 
 func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9778,7 +9933,7 @@ func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetModeRequest.ProtoReflect.Descriptor instead.
 func (*SetModeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SetModeRequest) GetMode() *Mode {
@@ -9814,7 +9969,7 @@ type SetModeResponse struct {
 
 func (x *SetModeResponse) Reset() {
 	*x = SetModeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9826,7 +9981,7 @@ func (x *SetModeResponse) String() string {
 func (*SetModeResponse) ProtoMessage() {}
 
 func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9839,7 +9994,7 @@ func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetModeResponse.ProtoReflect.Descriptor instead.
 func (*SetModeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SetModeResponse) GetModes() []*Mode {
@@ -9870,7 +10025,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9882,7 +10037,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9895,7 +10050,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Gate) GetPrefix() []byte {
@@ -9942,7 +10097,7 @@ type SetGateRequest struct {
 
 func (x *SetGateRequest) Reset() {
 	*x = SetGateRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9954,7 +10109,7 @@ func (x *SetGateRequest) String() string {
 func (*SetGateRequest) ProtoMessage() {}
 
 func (x *SetGateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9967,7 +10122,7 @@ func (x *SetGateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGateRequest.ProtoReflect.Descriptor instead.
 func (*SetGateRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SetGateRequest) GetGate() *Gate {
@@ -10016,7 +10171,7 @@ type SetGateResponse struct {
 
 func (x *SetGateResponse) Reset() {
 	*x = SetGateResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10028,7 +10183,7 @@ func (x *SetGateResponse) String() string {
 func (*SetGateResponse) ProtoMessage() {}
 
 func (x *SetGateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10041,7 +10196,7 @@ func (x *SetGateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGateResponse.ProtoReflect.Descriptor instead.
 func (*SetGateResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *SetGateResponse) GetAccepted() bool {
@@ -10095,7 +10250,7 @@ type SetEtcdRequest struct {
 
 func (x *SetEtcdRequest) Reset() {
 	*x = SetEtcdRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10107,7 +10262,7 @@ func (x *SetEtcdRequest) String() string {
 func (*SetEtcdRequest) ProtoMessage() {}
 
 func (x *SetEtcdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10120,7 +10275,7 @@ func (x *SetEtcdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetEtcdRequest.ProtoReflect.Descriptor instead.
 func (*SetEtcdRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *SetEtcdRequest) GetNamespace() string {
@@ -10160,7 +10315,7 @@ type SetEtcdResponse struct {
 
 func (x *SetEtcdResponse) Reset() {
 	*x = SetEtcdResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10172,7 +10327,7 @@ func (x *SetEtcdResponse) String() string {
 func (*SetEtcdResponse) ProtoMessage() {}
 
 func (x *SetEtcdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10185,7 +10340,7 @@ func (x *SetEtcdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetEtcdResponse.ProtoReflect.Descriptor instead.
 func (*SetEtcdResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SetEtcdResponse) GetRevision() int64 {
@@ -10212,7 +10367,7 @@ type StandbyWriteRequest struct {
 
 func (x *StandbyWriteRequest) Reset() {
 	*x = StandbyWriteRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10224,7 +10379,7 @@ func (x *StandbyWriteRequest) String() string {
 func (*StandbyWriteRequest) ProtoMessage() {}
 
 func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10237,7 +10392,7 @@ func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteRequest.ProtoReflect.Descriptor instead.
 func (*StandbyWriteRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *StandbyWriteRequest) GetEpoch() uint64 {
@@ -10335,7 +10490,7 @@ type StandbyEditRequest struct {
 
 func (x *StandbyEditRequest) Reset() {
 	*x = StandbyEditRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10347,7 +10502,7 @@ func (x *StandbyEditRequest) String() string {
 func (*StandbyEditRequest) ProtoMessage() {}
 
 func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10360,7 +10515,7 @@ func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditRequest.ProtoReflect.Descriptor instead.
 func (*StandbyEditRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *StandbyEditRequest) GetKey() []byte {
@@ -10401,7 +10556,7 @@ type StandbyEditResponse struct {
 
 func (x *StandbyEditResponse) Reset() {
 	*x = StandbyEditResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10413,7 +10568,7 @@ func (x *StandbyEditResponse) String() string {
 func (*StandbyEditResponse) ProtoMessage() {}
 
 func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10426,7 +10581,7 @@ func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditResponse.ProtoReflect.Descriptor instead.
 func (*StandbyEditResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *StandbyEditResponse) GetApplied() bool {
@@ -10451,7 +10606,7 @@ type StandbyWriteResponse struct {
 
 func (x *StandbyWriteResponse) Reset() {
 	*x = StandbyWriteResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10463,7 +10618,7 @@ func (x *StandbyWriteResponse) String() string {
 func (*StandbyWriteResponse) ProtoMessage() {}
 
 func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10476,7 +10631,7 @@ func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteResponse.ProtoReflect.Descriptor instead.
 func (*StandbyWriteResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *StandbyWriteResponse) GetAnswer() isStandbyWriteResponse_Answer {
@@ -10567,7 +10722,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10579,7 +10734,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10592,7 +10747,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -10641,7 +10796,7 @@ type SnapshotRange struct {
 
 func (x *SnapshotRange) Reset() {
 	*x = SnapshotRange{}
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10653,7 +10808,7 @@ func (x *SnapshotRange) String() string {
 func (*SnapshotRange) ProtoMessage() {}
 
 func (x *SnapshotRange) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10666,7 +10821,7 @@ func (x *SnapshotRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRange.ProtoReflect.Descriptor instead.
 func (*SnapshotRange) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *SnapshotRange) GetStart() []byte {
@@ -10697,7 +10852,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10709,7 +10864,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10722,7 +10877,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -10772,7 +10927,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[131]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10784,7 +10939,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[131]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10797,7 +10952,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -10862,7 +11017,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[132]
+	mi := &file_kvpb_kv_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10874,7 +11029,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[132]
+	mi := &file_kvpb_kv_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10887,7 +11042,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -10951,7 +11106,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10963,7 +11118,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10976,7 +11131,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -11037,7 +11192,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11049,7 +11204,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11062,7 +11217,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -11113,7 +11268,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[135]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11125,7 +11280,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[135]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11138,7 +11293,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *EvictRequest) GetPrefix() []byte {
@@ -11189,7 +11344,7 @@ type SetFreezeRequest struct {
 
 func (x *SetFreezeRequest) Reset() {
 	*x = SetFreezeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[136]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11201,7 +11356,7 @@ func (x *SetFreezeRequest) String() string {
 func (*SetFreezeRequest) ProtoMessage() {}
 
 func (x *SetFreezeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[136]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11214,7 +11369,7 @@ func (x *SetFreezeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFreezeRequest.ProtoReflect.Descriptor instead.
 func (*SetFreezeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *SetFreezeRequest) GetKey() []byte {
@@ -11240,7 +11395,7 @@ type SetFreezeResponse struct {
 
 func (x *SetFreezeResponse) Reset() {
 	*x = SetFreezeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[137]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11252,7 +11407,7 @@ func (x *SetFreezeResponse) String() string {
 func (*SetFreezeResponse) ProtoMessage() {}
 
 func (x *SetFreezeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[137]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11265,7 +11420,7 @@ func (x *SetFreezeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFreezeResponse.ProtoReflect.Descriptor instead.
 func (*SetFreezeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *SetFreezeResponse) GetInForce() bool {
@@ -11290,7 +11445,7 @@ type EvictTarget struct {
 
 func (x *EvictTarget) Reset() {
 	*x = EvictTarget{}
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11302,7 +11457,7 @@ func (x *EvictTarget) String() string {
 func (*EvictTarget) ProtoMessage() {}
 
 func (x *EvictTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11315,7 +11470,7 @@ func (x *EvictTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictTarget.ProtoReflect.Descriptor instead.
 func (*EvictTarget) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *EvictTarget) GetKeys() uint64 {
@@ -11363,7 +11518,7 @@ type ColdKeys struct {
 
 func (x *ColdKeys) Reset() {
 	*x = ColdKeys{}
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11375,7 +11530,7 @@ func (x *ColdKeys) String() string {
 func (*ColdKeys) ProtoMessage() {}
 
 func (x *ColdKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11388,7 +11543,7 @@ func (x *ColdKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdKeys.ProtoReflect.Descriptor instead.
 func (*ColdKeys) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ColdKeys) GetScanned() bool {
@@ -11441,7 +11596,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11453,7 +11608,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11466,7 +11621,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *EvictResponse) GetKeys() uint64 {
@@ -11551,7 +11706,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11563,7 +11718,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11576,7 +11731,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -11618,7 +11773,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11630,7 +11785,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11643,7 +11798,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -11724,7 +11879,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11736,7 +11891,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11749,7 +11904,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Request) GetId() uint64 {
@@ -12355,7 +12510,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12367,7 +12522,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12380,7 +12535,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Response) GetId() uint64 {
@@ -12943,7 +13098,7 @@ type PolicyNotice struct {
 
 func (x *PolicyNotice) Reset() {
 	*x = PolicyNotice{}
-	mi := &file_kvpb_kv_proto_msgTypes[145]
+	mi := &file_kvpb_kv_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12955,7 +13110,7 @@ func (x *PolicyNotice) String() string {
 func (*PolicyNotice) ProtoMessage() {}
 
 func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[145]
+	mi := &file_kvpb_kv_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12968,7 +13123,7 @@ func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyNotice.ProtoReflect.Descriptor instead.
 func (*PolicyNotice) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *PolicyNotice) GetRevision() uint64 {
@@ -12987,7 +13142,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[146]
+	mi := &file_kvpb_kv_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12999,7 +13154,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[146]
+	mi := &file_kvpb_kv_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13012,7 +13167,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{146}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -13031,7 +13186,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[147]
+	mi := &file_kvpb_kv_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13043,7 +13198,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[147]
+	mi := &file_kvpb_kv_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13056,7 +13211,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{147}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -13080,7 +13235,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[148]
+	mi := &file_kvpb_kv_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13092,7 +13247,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[148]
+	mi := &file_kvpb_kv_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13105,7 +13260,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{148}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -13172,7 +13327,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[149]
+	mi := &file_kvpb_kv_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13184,7 +13339,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[149]
+	mi := &file_kvpb_kv_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13197,7 +13352,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{149}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -13322,7 +13477,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[150]
+	mi := &file_kvpb_kv_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13334,7 +13489,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[150]
+	mi := &file_kvpb_kv_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13347,7 +13502,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{150}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -13368,7 +13523,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[151]
+	mi := &file_kvpb_kv_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13380,7 +13535,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[151]
+	mi := &file_kvpb_kv_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13393,7 +13548,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{151}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -13423,7 +13578,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[152]
+	mi := &file_kvpb_kv_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13435,7 +13590,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[152]
+	mi := &file_kvpb_kv_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13448,7 +13603,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{152}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -13491,12 +13646,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x05value\x18\x04 \x01(\fH\x00R\x05value\x12\x1d\n" +
 	"\n" +
 	"omit_value\x18\x05 \x01(\bR\tomitValueB\x04\n" +
-	"\x02is\"l\n" +
+	"\x02is\"\x82\x01\n" +
 	"\x06Expiry\x12\x17\n" +
 	"\x06ttl_ms\x18\x01 \x01(\x04H\x00R\x05ttlMs\x12\x15\n" +
 	"\x05at_ms\x18\x02 \x01(\x04H\x00R\x04atMs\x12\x14\n" +
 	"\x04keep\x18\x03 \x01(\bH\x00R\x04keep\x12\x16\n" +
-	"\x05never\x18\x04 \x01(\bH\x00R\x05neverB\x04\n" +
+	"\x05never\x18\x04 \x01(\bH\x00R\x05never\x12\x14\n" +
+	"\x05lease\x18\x05 \x01(\bR\x05leaseB\x04\n" +
 	"\x02is\"%\n" +
 	"\x05Stale\x12\x1c\n" +
 	"\n" +
@@ -13978,7 +14134,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"gate_epoch\x18\x14 \x01(\x04R\tgateEpoch\"W\n" +
 	"\x13DeleteRangeResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xe2\x03\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\x8f\x04\n" +
 	"\x0fScanPageRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -14000,11 +14156,21 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\vwith_stamps\x18\\ \x01(\bR\n" +
 	"withStamps\x12\x1f\n" +
 	"\vonly_stamps\x18] \x01(\bR\n" +
-	"onlyStamps\"_\n" +
+	"onlyStamps\x12+\n" +
+	"\x04etcd\x18^ \x01(\v2\x17.miruvor.kv.v1.EtcdScanR\x04etcd\"Y\n" +
+	"\bEtcdScan\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x10\n" +
+	"\x03sub\x18\x02 \x01(\rR\x03sub\x12\x1f\n" +
+	"\vonly_counts\x18\x03 \x01(\bR\n" +
+	"onlyCounts\"R\n" +
+	"\bEtcdPage\x12\x18\n" +
+	"\acounted\x18\x01 \x01(\rR\acounted\x12\x18\n" +
+	"\avisited\x18\x02 \x01(\rR\avisited\x12\x12\n" +
+	"\x04next\x18\x03 \x01(\fR\x04next\"_\n" +
 	"\aTargets\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\x04R\x06shards\x12 \n" +
 	"\vgenerations\x18\x02 \x03(\rR\vgenerations\x12\x1a\n" +
-	"\bversions\x18\x03 \x03(\x04R\bversions\"\xf9\x02\n" +
+	"\bversions\x18\x03 \x03(\x04R\bversions\"\xa6\x03\n" +
 	"\x10ScanPageResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.miruvor.kv.v1.RecordR\arecords\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
@@ -14014,7 +14180,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x05edits\x18\x1e \x03(\v2\x1d.miruvor.kv.v1.CollectionEditR\x05edits\x125\n" +
 	"\areached\x18\x1f \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\x120\n" +
 	"\x06stamps\x18  \x03(\v2\x18.miruvor.kv.v1.PageStampR\x06stamps\x12;\n" +
-	"\bcounters\x18! \x01(\v2\x1f.miruvor.kv.v1.CountersResponseR\bcounters\"k\n" +
+	"\bcounters\x18! \x01(\v2\x1f.miruvor.kv.v1.CountersResponseR\bcounters\x12+\n" +
+	"\x04etcd\x18\" \x01(\v2\x17.miruvor.kv.v1.EtcdPageR\x04etcd\"k\n" +
 	"\tPageStamp\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -14616,7 +14783,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 153)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 155)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                  // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                 // 1: miruvor.kv.v1.ExpireWhen
@@ -14711,84 +14878,86 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*DeleteRangeRequest)(nil),      // 90: miruvor.kv.v1.DeleteRangeRequest
 	(*DeleteRangeResponse)(nil),     // 91: miruvor.kv.v1.DeleteRangeResponse
 	(*ScanPageRequest)(nil),         // 92: miruvor.kv.v1.ScanPageRequest
-	(*Targets)(nil),                 // 93: miruvor.kv.v1.Targets
-	(*ScanPageResponse)(nil),        // 94: miruvor.kv.v1.ScanPageResponse
-	(*PageStamp)(nil),               // 95: miruvor.kv.v1.PageStamp
-	(*DeletePageRequest)(nil),       // 96: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),      // 97: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),            // 98: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),           // 99: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),          // 100: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),            // 101: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),         // 102: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),            // 103: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                  // 104: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),            // 105: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),         // 106: miruvor.kv.v1.FeedPageRequest
-	(*FeedFilter)(nil),              // 107: miruvor.kv.v1.FeedFilter
-	(*KeptValue)(nil),               // 108: miruvor.kv.v1.KeptValue
-	(*FeedPageResponse)(nil),        // 109: miruvor.kv.v1.FeedPageResponse
-	(*CreateSnapshotRequest)(nil),   // 110: miruvor.kv.v1.CreateSnapshotRequest
-	(*CreateSnapshotResponse)(nil),  // 111: miruvor.kv.v1.CreateSnapshotResponse
-	(*GetSnapshotRequest)(nil),      // 112: miruvor.kv.v1.GetSnapshotRequest
-	(*ScanSnapshotRequest)(nil),     // 113: miruvor.kv.v1.ScanSnapshotRequest
-	(*ReleaseSnapshotRequest)(nil),  // 114: miruvor.kv.v1.ReleaseSnapshotRequest
-	(*ReleaseSnapshotResponse)(nil), // 115: miruvor.kv.v1.ReleaseSnapshotResponse
-	(*CreateCutRequest)(nil),        // 116: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),       // 117: miruvor.kv.v1.CreateCutResponse
-	(*CutPosition)(nil),             // 118: miruvor.kv.v1.CutPosition
-	(*CutChangesRequest)(nil),       // 119: miruvor.kv.v1.CutChangesRequest
-	(*CutChangesResponse)(nil),      // 120: miruvor.kv.v1.CutChangesResponse
-	(*CollectionEdit)(nil),          // 121: miruvor.kv.v1.CollectionEdit
-	(*ScanCutRequest)(nil),          // 122: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),       // 123: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),      // 124: miruvor.kv.v1.ReleaseCutResponse
-	(*Mode)(nil),                    // 125: miruvor.kv.v1.Mode
-	(*LossSigns)(nil),               // 126: miruvor.kv.v1.LossSigns
-	(*SetModeRequest)(nil),          // 127: miruvor.kv.v1.SetModeRequest
-	(*SetModeResponse)(nil),         // 128: miruvor.kv.v1.SetModeResponse
-	(*Gate)(nil),                    // 129: miruvor.kv.v1.Gate
-	(*SetGateRequest)(nil),          // 130: miruvor.kv.v1.SetGateRequest
-	(*SetGateResponse)(nil),         // 131: miruvor.kv.v1.SetGateResponse
-	(*SetEtcdRequest)(nil),          // 132: miruvor.kv.v1.SetEtcdRequest
-	(*SetEtcdResponse)(nil),         // 133: miruvor.kv.v1.SetEtcdResponse
-	(*StandbyWriteRequest)(nil),     // 134: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyEditRequest)(nil),      // 135: miruvor.kv.v1.StandbyEditRequest
-	(*StandbyEditResponse)(nil),     // 136: miruvor.kv.v1.StandbyEditResponse
-	(*StandbyWriteResponse)(nil),    // 137: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),                // 138: miruvor.kv.v1.CutToken
-	(*SnapshotRange)(nil),           // 139: miruvor.kv.v1.SnapshotRange
-	(*CutPin)(nil),                  // 140: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),          // 141: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),         // 142: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),          // 143: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),           // 144: miruvor.kv.v1.PinGetRequest
-	(*EvictRequest)(nil),            // 145: miruvor.kv.v1.EvictRequest
-	(*SetFreezeRequest)(nil),        // 146: miruvor.kv.v1.SetFreezeRequest
-	(*SetFreezeResponse)(nil),       // 147: miruvor.kv.v1.SetFreezeResponse
-	(*EvictTarget)(nil),             // 148: miruvor.kv.v1.EvictTarget
-	(*ColdKeys)(nil),                // 149: miruvor.kv.v1.ColdKeys
-	(*EvictResponse)(nil),           // 150: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                 // 151: miruvor.kv.v1.Session
-	(*Target)(nil),                  // 152: miruvor.kv.v1.Target
-	(*Request)(nil),                 // 153: miruvor.kv.v1.Request
-	(*Response)(nil),                // 154: miruvor.kv.v1.Response
-	(*PolicyNotice)(nil),            // 155: miruvor.kv.v1.PolicyNotice
-	(*Requests)(nil),                // 156: miruvor.kv.v1.Requests
-	(*Responses)(nil),               // 157: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),              // 158: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),             // 159: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),            // 160: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),             // 161: miruvor.kv.v1.PackedError
-	(*Successor)(nil),               // 162: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),        // 163: miruvor.meta.v1.HashRange
-	(*metapb.SpreadProgress)(nil),   // 164: miruvor.meta.v1.SpreadProgress
-	(*metapb.Epoch)(nil),            // 165: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 166: miruvor.meta.v1.Peer
+	(*EtcdScan)(nil),                // 93: miruvor.kv.v1.EtcdScan
+	(*EtcdPage)(nil),                // 94: miruvor.kv.v1.EtcdPage
+	(*Targets)(nil),                 // 95: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),        // 96: miruvor.kv.v1.ScanPageResponse
+	(*PageStamp)(nil),               // 97: miruvor.kv.v1.PageStamp
+	(*DeletePageRequest)(nil),       // 98: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),      // 99: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),            // 100: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),           // 101: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),          // 102: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),            // 103: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),         // 104: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),            // 105: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                  // 106: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),            // 107: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),         // 108: miruvor.kv.v1.FeedPageRequest
+	(*FeedFilter)(nil),              // 109: miruvor.kv.v1.FeedFilter
+	(*KeptValue)(nil),               // 110: miruvor.kv.v1.KeptValue
+	(*FeedPageResponse)(nil),        // 111: miruvor.kv.v1.FeedPageResponse
+	(*CreateSnapshotRequest)(nil),   // 112: miruvor.kv.v1.CreateSnapshotRequest
+	(*CreateSnapshotResponse)(nil),  // 113: miruvor.kv.v1.CreateSnapshotResponse
+	(*GetSnapshotRequest)(nil),      // 114: miruvor.kv.v1.GetSnapshotRequest
+	(*ScanSnapshotRequest)(nil),     // 115: miruvor.kv.v1.ScanSnapshotRequest
+	(*ReleaseSnapshotRequest)(nil),  // 116: miruvor.kv.v1.ReleaseSnapshotRequest
+	(*ReleaseSnapshotResponse)(nil), // 117: miruvor.kv.v1.ReleaseSnapshotResponse
+	(*CreateCutRequest)(nil),        // 118: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),       // 119: miruvor.kv.v1.CreateCutResponse
+	(*CutPosition)(nil),             // 120: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),       // 121: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),      // 122: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),          // 123: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),          // 124: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),       // 125: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),      // 126: miruvor.kv.v1.ReleaseCutResponse
+	(*Mode)(nil),                    // 127: miruvor.kv.v1.Mode
+	(*LossSigns)(nil),               // 128: miruvor.kv.v1.LossSigns
+	(*SetModeRequest)(nil),          // 129: miruvor.kv.v1.SetModeRequest
+	(*SetModeResponse)(nil),         // 130: miruvor.kv.v1.SetModeResponse
+	(*Gate)(nil),                    // 131: miruvor.kv.v1.Gate
+	(*SetGateRequest)(nil),          // 132: miruvor.kv.v1.SetGateRequest
+	(*SetGateResponse)(nil),         // 133: miruvor.kv.v1.SetGateResponse
+	(*SetEtcdRequest)(nil),          // 134: miruvor.kv.v1.SetEtcdRequest
+	(*SetEtcdResponse)(nil),         // 135: miruvor.kv.v1.SetEtcdResponse
+	(*StandbyWriteRequest)(nil),     // 136: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyEditRequest)(nil),      // 137: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),     // 138: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),    // 139: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),                // 140: miruvor.kv.v1.CutToken
+	(*SnapshotRange)(nil),           // 141: miruvor.kv.v1.SnapshotRange
+	(*CutPin)(nil),                  // 142: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),          // 143: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),         // 144: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),          // 145: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),           // 146: miruvor.kv.v1.PinGetRequest
+	(*EvictRequest)(nil),            // 147: miruvor.kv.v1.EvictRequest
+	(*SetFreezeRequest)(nil),        // 148: miruvor.kv.v1.SetFreezeRequest
+	(*SetFreezeResponse)(nil),       // 149: miruvor.kv.v1.SetFreezeResponse
+	(*EvictTarget)(nil),             // 150: miruvor.kv.v1.EvictTarget
+	(*ColdKeys)(nil),                // 151: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),           // 152: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                 // 153: miruvor.kv.v1.Session
+	(*Target)(nil),                  // 154: miruvor.kv.v1.Target
+	(*Request)(nil),                 // 155: miruvor.kv.v1.Request
+	(*Response)(nil),                // 156: miruvor.kv.v1.Response
+	(*PolicyNotice)(nil),            // 157: miruvor.kv.v1.PolicyNotice
+	(*Requests)(nil),                // 158: miruvor.kv.v1.Requests
+	(*Responses)(nil),               // 159: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),              // 160: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),             // 161: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),            // 162: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),             // 163: miruvor.kv.v1.PackedError
+	(*Successor)(nil),               // 164: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),        // 165: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),   // 166: miruvor.meta.v1.SpreadProgress
+	(*metapb.Epoch)(nil),            // 167: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 168: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	121, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	123, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
 	12,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
 	10,  // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
@@ -14811,7 +14980,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	12,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	32,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	15,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	159, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	161, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	10,  // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	11,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	13,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -14823,7 +14992,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	26,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	28,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	33,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	159, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	161, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	17,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	19,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	21,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -14842,11 +15011,11 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	39,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	42,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	42,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	159, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	161, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	15,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	36,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	44,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	159, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
+	161, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
 	43,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
 	48,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
 	47,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
@@ -14856,7 +15025,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	13,  // 66: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
 	52,  // 67: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
 	52,  // 68: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	163, // 69: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
+	165, // 69: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
 	50,  // 70: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	51,  // 71: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
 	53,  // 72: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
@@ -14866,7 +15035,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	56,  // 76: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
 	56,  // 77: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
 	50,  // 78: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	151, // 79: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	153, // 79: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
 	60,  // 80: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
 	65,  // 81: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
 	53,  // 82: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
@@ -14874,7 +15043,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	50,  // 84: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
 	50,  // 85: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	15,  // 86: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	93,  // 87: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
+	95,  // 87: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
 	69,  // 88: miruvor.kv.v1.CountersResponse.removals:type_name -> miruvor.kv.v1.Removals
 	73,  // 89: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
 	50,  // 90: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
@@ -14888,226 +15057,228 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	78,  // 98: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
 	82,  // 99: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
 	79,  // 100: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	159, // 101: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	161, // 101: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	15,  // 102: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
 	85,  // 103: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
 	12,  // 104: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
 	13,  // 105: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	151, // 106: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	153, // 106: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
 	12,  // 107: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	93,  // 108: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	13,  // 109: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	121, // 110: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	105, // 111: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	95,  // 112: miruvor.kv.v1.ScanPageResponse.stamps:type_name -> miruvor.kv.v1.PageStamp
-	70,  // 113: miruvor.kv.v1.ScanPageResponse.counters:type_name -> miruvor.kv.v1.CountersResponse
-	104, // 114: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	101, // 115: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	98,  // 116: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	103, // 117: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	99,  // 118: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	159, // 119: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 120: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 121: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 122: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	105, // 123: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	163, // 124: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	108, // 125: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
-	107, // 126: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
-	105, // 127: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	88,  // 128: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	118, // 129: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	129, // 130: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	163, // 131: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	105, // 132: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	118, // 133: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	13,  // 134: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	121, // 135: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	105, // 136: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	88,  // 137: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	4,   // 138: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	126, // 139: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	125, // 140: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	125, // 141: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	126, // 142: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	5,   // 143: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
-	129, // 144: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	164, // 145: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
-	129, // 146: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	37,  // 147: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	78,  // 148: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	80,  // 149: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	135, // 150: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	11,  // 151: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	38,  // 152: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	79,  // 153: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	81,  // 154: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	136, // 155: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	140, // 156: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	139, // 157: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	163, // 158: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	6,   // 159: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	139, // 160: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	105, // 161: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	129, // 162: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	92,  // 163: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	118, // 164: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	14,  // 165: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	148, // 166: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	7,   // 167: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
-	149, // 168: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	165, // 169: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	152, // 170: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	14,  // 171: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	16,  // 172: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	18,  // 173: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	20,  // 174: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	92,  // 175: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	22,  // 176: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	24,  // 177: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	26,  // 178: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	28,  // 179: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	37,  // 180: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	96,  // 181: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	33,  // 182: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	43,  // 183: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	106, // 184: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	46,  // 185: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	54,  // 186: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	57,  // 187: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	61,  // 188: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	58,  // 189: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	63,  // 190: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	66,  // 191: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	71,  // 192: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	83,  // 193: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	86,  // 194: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	68,  // 195: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	141, // 196: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	143, // 197: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	144, // 198: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	127, // 199: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	130, // 200: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	145, // 201: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	146, // 202: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
-	151, // 203: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	159, // 204: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	15,  // 205: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	17,  // 206: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	19,  // 207: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	21,  // 208: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	94,  // 209: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	23,  // 210: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	25,  // 211: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	27,  // 212: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	29,  // 213: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	38,  // 214: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	97,  // 215: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	34,  // 216: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	45,  // 217: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	109, // 218: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	49,  // 219: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	55,  // 220: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	59,  // 221: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	62,  // 222: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	59,  // 223: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	64,  // 224: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	67,  // 225: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	72,  // 226: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	84,  // 227: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	87,  // 228: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	70,  // 229: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	142, // 230: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	94,  // 231: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	15,  // 232: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	125, // 233: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	131, // 234: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	150, // 235: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	147, // 236: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
-	155, // 237: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
-	153, // 238: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	154, // 239: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	8,   // 240: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	9,   // 241: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	158, // 242: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	165, // 243: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	162, // 244: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	65,  // 245: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	129, // 246: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	161, // 247: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	159, // 248: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	163, // 249: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	165, // 250: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	166, // 251: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	14,  // 252: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	16,  // 253: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	18,  // 254: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	20,  // 255: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	22,  // 256: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	24,  // 257: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	26,  // 258: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	28,  // 259: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	30,  // 260: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	37,  // 261: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	43,  // 262: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	88,  // 263: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	90,  // 264: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	98,  // 265: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	100, // 266: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	110, // 267: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	112, // 268: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	113, // 269: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	114, // 270: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	116, // 271: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	122, // 272: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	119, // 273: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	123, // 274: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	76,  // 275: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	78,  // 276: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	80,  // 277: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	127, // 278: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	134, // 279: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	130, // 280: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	132, // 281: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
-	156, // 282: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	156, // 283: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	15,  // 284: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	17,  // 285: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	19,  // 286: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	21,  // 287: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	23,  // 288: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	25,  // 289: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	27,  // 290: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	29,  // 291: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	31,  // 292: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	38,  // 293: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	45,  // 294: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	89,  // 295: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	91,  // 296: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	99,  // 297: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	102, // 298: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	111, // 299: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	31,  // 300: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	89,  // 301: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	115, // 302: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	117, // 303: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	89,  // 304: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	120, // 305: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	124, // 306: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	77,  // 307: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	79,  // 308: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	81,  // 309: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	128, // 310: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	137, // 311: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	131, // 312: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	133, // 313: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
-	157, // 314: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	157, // 315: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	284, // [284:316] is the sub-list for method output_type
-	252, // [252:284] is the sub-list for method input_type
-	252, // [252:252] is the sub-list for extension type_name
-	252, // [252:252] is the sub-list for extension extendee
-	0,   // [0:252] is the sub-list for field type_name
+	95,  // 108: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	93,  // 109: miruvor.kv.v1.ScanPageRequest.etcd:type_name -> miruvor.kv.v1.EtcdScan
+	13,  // 110: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	123, // 111: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	107, // 112: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	97,  // 113: miruvor.kv.v1.ScanPageResponse.stamps:type_name -> miruvor.kv.v1.PageStamp
+	70,  // 114: miruvor.kv.v1.ScanPageResponse.counters:type_name -> miruvor.kv.v1.CountersResponse
+	94,  // 115: miruvor.kv.v1.ScanPageResponse.etcd:type_name -> miruvor.kv.v1.EtcdPage
+	106, // 116: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	103, // 117: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	100, // 118: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	105, // 119: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	101, // 120: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	161, // 121: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 122: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 123: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 124: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	107, // 125: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	165, // 126: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	110, // 127: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
+	109, // 128: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
+	107, // 129: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	88,  // 130: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	120, // 131: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	131, // 132: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	165, // 133: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	107, // 134: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	120, // 135: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	13,  // 136: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	123, // 137: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	107, // 138: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	88,  // 139: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	4,   // 140: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	128, // 141: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	127, // 142: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	127, // 143: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	128, // 144: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	5,   // 145: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
+	131, // 146: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	166, // 147: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	131, // 148: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	37,  // 149: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	78,  // 150: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	80,  // 151: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	137, // 152: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	11,  // 153: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	38,  // 154: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	79,  // 155: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	81,  // 156: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	138, // 157: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	142, // 158: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	141, // 159: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	165, // 160: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	6,   // 161: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	141, // 162: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	107, // 163: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	131, // 164: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	92,  // 165: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	120, // 166: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	14,  // 167: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	150, // 168: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	7,   // 169: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
+	151, // 170: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	167, // 171: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	154, // 172: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	14,  // 173: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	16,  // 174: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	18,  // 175: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	20,  // 176: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	92,  // 177: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	22,  // 178: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	24,  // 179: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	26,  // 180: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	28,  // 181: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	37,  // 182: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	98,  // 183: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	33,  // 184: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	43,  // 185: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	108, // 186: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	46,  // 187: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	54,  // 188: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	57,  // 189: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	61,  // 190: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	58,  // 191: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	63,  // 192: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	66,  // 193: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	71,  // 194: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	83,  // 195: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	86,  // 196: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	68,  // 197: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	143, // 198: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	145, // 199: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	146, // 200: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	129, // 201: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	132, // 202: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	147, // 203: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	148, // 204: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
+	153, // 205: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	161, // 206: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	15,  // 207: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	17,  // 208: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	19,  // 209: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	21,  // 210: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	96,  // 211: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	23,  // 212: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	25,  // 213: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	27,  // 214: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	29,  // 215: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	38,  // 216: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	99,  // 217: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	34,  // 218: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	45,  // 219: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	111, // 220: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	49,  // 221: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	55,  // 222: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	59,  // 223: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	62,  // 224: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	59,  // 225: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	64,  // 226: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	67,  // 227: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	72,  // 228: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	84,  // 229: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	87,  // 230: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	70,  // 231: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	144, // 232: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	96,  // 233: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	15,  // 234: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	127, // 235: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	133, // 236: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	152, // 237: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	149, // 238: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
+	157, // 239: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	155, // 240: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	156, // 241: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	8,   // 242: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	9,   // 243: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	160, // 244: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	167, // 245: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	164, // 246: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	65,  // 247: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	131, // 248: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	163, // 249: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	161, // 250: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	165, // 251: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	167, // 252: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	168, // 253: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	14,  // 254: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	16,  // 255: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	18,  // 256: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	20,  // 257: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	22,  // 258: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	24,  // 259: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	26,  // 260: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	28,  // 261: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	30,  // 262: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	37,  // 263: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	43,  // 264: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	88,  // 265: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	90,  // 266: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	100, // 267: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	102, // 268: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	112, // 269: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	114, // 270: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	115, // 271: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	116, // 272: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	118, // 273: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	124, // 274: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	121, // 275: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	125, // 276: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	76,  // 277: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	78,  // 278: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	80,  // 279: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	129, // 280: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	136, // 281: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	132, // 282: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	134, // 283: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
+	158, // 284: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	158, // 285: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	15,  // 286: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	17,  // 287: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	19,  // 288: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	21,  // 289: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	23,  // 290: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	25,  // 291: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	27,  // 292: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	29,  // 293: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	31,  // 294: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	38,  // 295: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	45,  // 296: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	89,  // 297: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	91,  // 298: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	101, // 299: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	104, // 300: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	113, // 301: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	31,  // 302: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	89,  // 303: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	117, // 304: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	119, // 305: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	89,  // 306: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	122, // 307: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	126, // 308: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	77,  // 309: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	79,  // 310: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	81,  // 311: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	130, // 312: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	139, // 313: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	133, // 314: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	135, // 315: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
+	159, // 316: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	159, // 317: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	286, // [286:318] is the sub-list for method output_type
+	254, // [254:286] is the sub-list for method input_type
+	254, // [254:254] is the sub-list for extension type_name
+	254, // [254:254] is the sub-list for extension extendee
+	0,   // [0:254] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -15165,19 +15336,19 @@ func file_kvpb_kv_proto_init() {
 		(*BatchLoadAnswer_Load)(nil),
 		(*BatchLoadAnswer_Error)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[124].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[126].OneofWrappers = []any{
 		(*StandbyWriteRequest_BatchWrite)(nil),
 		(*StandbyWriteRequest_Load)(nil),
 		(*StandbyWriteRequest_BatchLoad)(nil),
 		(*StandbyWriteRequest_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[127].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[129].OneofWrappers = []any{
 		(*StandbyWriteResponse_BatchWrite)(nil),
 		(*StandbyWriteResponse_Load)(nil),
 		(*StandbyWriteResponse_BatchLoad)(nil),
 		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[143].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[145].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -15211,7 +15382,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_Evict)(nil),
 		(*Request_SetFreeze)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[144].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[146].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -15253,7 +15424,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   153,
+			NumMessages:   155,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
