@@ -16,7 +16,7 @@ import (
 
 func (r *Router) openEtcd(port calls.Port, registry *prometheus.Registry) (frontend, error) {
 	c := etcd.Config{
-		Port: port, Cluster: etcd.Dispatched{Calls: port.Calls},
+		Port: port, Cluster: etcd.Dispatched{Snapshots: r.kv, Calls: port.Calls},
 		MaxTxnOps: r.config.EtcdMaxTxnOps, MaxRequestBytes: r.config.EtcdMaxRequestBytes, ProgressInterval: r.config.EtcdProgressInterval,
 		MaxWatches: r.config.MaxWatches, MaxInflight: r.config.MaxInflight, MaxReceivingBytes: r.config.MaxInflightBytes, UnreadResponses: r.unread,
 		Ready: r.Ready, CheckHost: r.hostCheck(), StorageBytes: r.storageBytes, Advertise: r.memberAddr,

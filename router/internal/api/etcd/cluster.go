@@ -10,6 +10,8 @@ import (
 
 // Cluster carries requests to the shard of an etcd. An error has a kvpb.ErrorDetail, unless the client has left.
 type Cluster interface {
+	Snapshots
+
 	// Do sends a Fetch, a ScanPage or the GenericWrite of a command, with retries. All its keys have one hash.
 	Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error)
 	// Wait returns when the record's version differs from "seen", or after some seconds without a change.
@@ -17,6 +19,12 @@ type Cluster interface {
 	// Route describes the shard that owns a key. It is at least as new as the route of any request that has been
 	// answered, and zero before the router has routes.
 	Route(key []byte) Route
+}
+
+// Snapshots reads one state of a range of records.
+type Snapshots interface {
+	// ReadSnapshot keeps the present state while "read" runs, whose argument answers a ScanPage from it.
+	ReadSnapshot(ctx context.Context, start, end []byte, read func(calls.Do) error) error
 }
 
 // Route is what the router knows of an etcd's shard.
@@ -33,7 +41,11 @@ type Formation struct {
 }
 
 // Dispatched is the [Cluster] of a router.
-type Dispatched struct{ Calls *calls.Runner }
+type Dispatched struct {
+	Snapshots
+
+	Calls *calls.Runner
+}
 
 // Do implements [Cluster].
 func (d Dispatched) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {

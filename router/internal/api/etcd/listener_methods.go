@@ -100,9 +100,7 @@ func (s *Server) methods() (all []method) {
 	hashes := refused("all members read the same replicas: compare those with miructl cluster verify")
 	add("Hash", "maintenance/hash", hashes)
 	add("HashKV", "maintenance/hashkv", hashes)
-	add("Snapshot", "maintenance/snapshot", handler{stream: func(grpc.ServerStream) error {
-		return unserved("there is no database file: use miructl backup create")
-	}})
+	add("Snapshot", "maintenance/snapshot", streamOut(about.Snapshot))
 	add("MoveLeader", "maintenance/transfer-leadership", refused("stores lead the shards, and members do not: use miructl shard transfer-leader"))
 	add("Downgrade", "maintenance/downgrade", refused("the cluster has a feature level in place of etcd's version: see miructl cluster level --help"))
 

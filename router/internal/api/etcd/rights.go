@@ -57,7 +57,7 @@ func (n *needs) add(request any) {
 		n.leases = append(n.leases, r.ID)
 	case *pb.LeaseKeepAliveRequest:
 		n.leases = append(n.leases, r.ID)
-	case *pb.LeaseLeasesRequest:
+	case *pb.LeaseLeasesRequest, *pb.SnapshotRequest:
 		n.ranges = append(n.ranges, guard.Range{Right: access.Read})
 	default:
 		n.ranges = append(n.ranges, guard.Range{Right: access.Read}, guard.Range{Right: access.Write})

@@ -22,12 +22,14 @@ type Server struct {
 	spaces  *spaces
 	watches *watchHub
 	conns   sync.Map // of *clientConn, by remote address
+
+	snapshots *snapshotSlots
 }
 
 // New returns a server without a port.
 func New(c Config) *Server {
 	c = c.withDefaults()
-	s := &Server{config: c, self: memberAt(c.Addr)}
+	s := &Server{config: c, self: memberAt(c.Addr), snapshots: newSnapshotSlots()}
 	s.spaces = newSpaces(&s.config)
 	s.watches = newWatchHub(c)
 	return s

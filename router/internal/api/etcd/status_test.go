@@ -71,10 +71,6 @@ func TestCallsThatManageEtcdNameMiructl(t *testing.T) {
 	p := openPort(t, router.Config{})
 	_, err := pb.NewAuthClient(p.conn).UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "ann"})
 	p.wantStatus(err, codes.Unimplemented, "miructl user")
-	snapshot, err := pb.NewMaintenanceClient(p.conn).Snapshot(t.Context(), &pb.SnapshotRequest{})
-	p.must(err)
-	_, err = snapshot.Recv()
-	p.wantStatus(err, codes.Unimplemented, "miructl backup create")
 	for path := range strings.FieldsSeq("cluster/member/add maintenance/hashkv maintenance/transfer-leadership maintenance/alarm auth/enable auth/role/list") {
 		if code, page := p.http(http.MethodPost, "/v3/"+path, `{"action":"ACTIVATE"}`); code != http.StatusNotImplemented || !strings.Contains(page, "miructl") {
 			t.Errorf("%s got %d %s", path, code, page)
