@@ -58,6 +58,7 @@ type Prefix []byte
 // The byte after the prefix gives the kind of a record.
 const (
 	attachmentTag = 'a'
+	deletedTag    = 'd'
 	entryTag      = 'k'
 	leaseTag      = 'l'
 	changeTag     = 'r'
@@ -88,6 +89,20 @@ func (p Prefix) Skips() []byte { return p.key(skipsTag, 0) }
 func (p Prefix) Entry(key []byte) []byte {
 	key = key[:min(len(key), MaxKey+1)]
 	return append(p.key(entryTag, len(key)), key...)
+}
+
+// Deleted is like [Prefix.Entry], for the entry of the key's latest deletion.
+func (p Prefix) Deleted(key []byte) []byte {
+	record := p.Entry(key)
+	record[len(p)] = deletedTag
+	return record
+}
+
+// retag converts a key or a bound from one kind of record to another.
+func (p Prefix) retag(record []byte, from, to byte) []byte {
+	record = slices.Clone(record)
+	record[len(p)] += to - from
+	return record
 }
 
 // Entries returns the bounds of the entries in a span. They are equal if the span is empty.

@@ -105,6 +105,12 @@ func (s *Store) scanPage(call *kvpb.Request) *kvpb.Response {
 	if freezes.Overlap(r.Start, r.End, call.FreezeId) { // A real store refuses only a page with an overdue record.
 		return kvpb.ErrorResponse(write.FrozenError(s.shard.id))
 	}
+	if r.Etcd != nil {
+		pages := fsm.EtcdPages{View: s.shard.view, Limit: int(r.Limit), MaxBytes: int(r.MaxBytes), IsLate: func() bool { return false }}
+		page, err := pages.Read(r)
+		invariant.NoError(err, "read a page of an etcd")
+		return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}}
+	}
 	size := 0
 	page.Stamps = s.stamps(r, write.FrozenTime(call, freezes))
 	for record := range s.records(r, write.FrozenTime(call, freezes)) {

@@ -63,7 +63,7 @@ func (c *cursor) countBetween(start, end []byte) (keys int, err error) {
 		}
 		keys += len(page)
 	}
-	return keys, nil
+	return keys + counter.counted, nil
 }
 
 // rememberCount notes the number of keys from an entry on, for [reader.shareCounts].

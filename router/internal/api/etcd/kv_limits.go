@@ -17,7 +17,7 @@ const (
 
 // The limits of one request to a store.
 const (
-	// A scan of entries asks for at least minPageKeys, because deleted keys take places too. It doubles its pages up to
+	// A scan of entries asks for at least minPageKeys, because keys that it must rewind may drop out. It doubles its pages up to
 	// maxPageKeys.
 	minPageKeys, maxPageKeys = 16, 4096
 	maxPageBytes             = 512 << 10

@@ -35,8 +35,10 @@ type cursor struct {
 	bound  core.Position
 	// start and end bound the entries that are left.
 	start, end []byte
-	// onlyCounts spares most of the rewinding. Only the names of the keys are right then.
+	// onlyCounts spares most of the rewinding, and lets the store count keys in place of returning them. Those are added
+	// to counted. Of the other keys, only the names are right.
 	onlyCounts bool
+	counted    int
 	pageKeys   int
 
 	// prefetched is the only record, if it needs no scan.
@@ -96,11 +98,15 @@ func (c *cursor) readEntries() error {
 		return c.add(c.start, record.Value)
 	}
 	r := c.reader
-	got, err := r.space.scan(r.ctx, c.start, c.end, c.pageKeys, maxPageBytes)
+	got, err := r.space.scanPage(r.ctx, &kvpb.ScanPageRequest{
+		Start: c.start, End: c.end, Limit: uint32(c.pageKeys), MaxBytes: maxPageBytes,
+		Etcd: &kvpb.EtcdScan{Revision: c.bound.Revision, Sub: c.bound.Sub, OnlyCounts: c.onlyCounts},
+	})
 	if err != nil {
 		return err
 	}
 	r.scanned = true
+	c.counted += int(got.GetEtcd().GetCounted())
 	c.page = slices.Grow(c.page, len(got.Records))
 	for _, record := range got.Records {
 		if err := c.add(r.space.keys.KeyOfEntry(record.Key), record.Value); err != nil {
@@ -116,6 +122,9 @@ func (c *cursor) readEntries() error {
 
 // afterPage returns the key at which a scan goes on.
 func afterPage(page *kvpb.ScanPageResponse) []byte {
+	if page.Etcd != nil {
+		return page.Etcd.Next
+	}
 	last := page.Last
 	if len(last) == 0 {
 		last = page.Records[len(page.Records)-1].Key

@@ -28,7 +28,7 @@ type reader struct {
 	space *space
 	head  head
 
-	// prefetched are the keys whose entries have been read with the head, and entries are their records.
+	// prefetched are the keys whose entries have been read with the head, and entries are their `k` and `d` records.
 	prefetched [][]byte
 	entries    []*kvpb.GetResponse
 	// lowest is the lowest bound so far, or zero.
@@ -68,9 +68,9 @@ func (s *space) readOnce(ctx context.Context, keys [][]byte, f func(*reader) err
 }
 
 func (r *reader) begin(keys [][]byte) (err error) {
-	records := make([][]byte, len(keys))
-	for i, key := range keys {
-		records[i] = r.space.keys.Entry(key)
+	records := make([][]byte, 0, 2*len(keys))
+	for _, key := range keys {
+		records = append(records, r.space.keys.Entry(key), r.space.keys.Deleted(key)) // in this order (E17)
 	}
 	r.prefetched = keys
 	r.head, r.entries, err = r.space.fetch(r.ctx, records...)
@@ -80,10 +80,13 @@ func (r *reader) begin(keys [][]byte) (err error) {
 // prefetchedEntry returns the record of a single key's entry, or nil if it has not been read.
 func (r *reader) prefetchedEntry(s core.Span) *kvpb.GetResponse {
 	i := slices.IndexFunc(r.prefetched, func(key []byte) bool { return bytes.Equal(key, s.Key) })
-	if !s.IsPoint() || i < 0 {
+	switch {
+	case !s.IsPoint() || i < 0:
 		return nil
+	case r.entries[2*i].Found:
+		return r.entries[2*i]
 	}
-	return r.entries[i]
+	return r.entries[2*i+1]
 }
 
 // boundOf returns the bound for a revision that a client asks for.

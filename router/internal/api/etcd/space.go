@@ -185,12 +185,17 @@ func (s *space) fetchRecords(ctx context.Context, ask *kvpb.FetchRequest) ([]*kv
 	return response.GetFetch().GetRecords(), trace.Connection(), err
 }
 
-// scan reads one page of records, linearizably. The records count towards the caller's rate, because a count returns none.
+// scan reads one page of records, linearizably.
 func (s *space) scan(ctx context.Context, start, end []byte, limit, maxBytes int) (*kvpb.ScanPageResponse, error) {
-	ask := &kvpb.ScanPageRequest{Start: start, End: end, Limit: uint32(limit), MaxBytes: uint32(maxBytes)}
-	response, err := s.scans.do(ctx, limit, s.cluster, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
-	guard.From(ctx).ChargeWork(scannedWork * len(response.GetScanPage().GetRecords()))
-	return response.GetScanPage(), err
+	return s.scanPage(ctx, &kvpb.ScanPageRequest{Start: start, End: end, Limit: uint32(limit), MaxBytes: uint32(maxBytes)})
+}
+
+// scanPage counts the records that the store has read towards the caller's rate, because a count returns none.
+func (s *space) scanPage(ctx context.Context, ask *kvpb.ScanPageRequest) (*kvpb.ScanPageResponse, error) {
+	response, err := s.scans.do(ctx, int(ask.Limit), s.cluster, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
+	page := response.GetScanPage()
+	guard.From(ctx).ChargeWork(scannedWork * max(len(page.GetRecords()), int(page.GetEtcd().GetVisited())))
+	return page, err
 }
 
 // checkHead decodes the head's record after a linearizable read. If "current" is false, any jump that was due has now
