@@ -42,7 +42,7 @@ func (f *family) keyAt(offset uint64) (key []byte) {
 }
 
 // deadAround returns the range around a key whose compaction has the highest gain. The gain is the bytes that it frees,
-// less the live ones that it must write again. Those count uncompressed, so the gain is underestimated.
+// less the live ones that it must write again. Both count as they are stored, so compressed.
 // It judges as of the given snapshot, or of now if that is nil.
 func (f *family) deadAround(key []byte, asOf *grocksdb.Snapshot) (keys grocksdb.Range, gain uint64) {
 	limit, after := f.weigh(key, asOf, false)
@@ -68,9 +68,9 @@ func (f *family) weigh(from []byte, asOf *grocksdb.Snapshot, backwards bool) (en
 		seek, next, last = it.SeekLT, it.Prev, firstOfAll
 	}
 	end = from
-	var live uint64
+	passed := liveBytes{block: tableBlock{wholeValues: true}}
 	reach := func(at []byte) error {
-		stored := f.storedBytes(from, at) + f.storedBytes(at, from)
+		stored, live := f.storedBytes(from, at)+f.storedBytes(at, from), passed.total()
 		if stored > 2*live+gain {
 			end, gain = bytes.Clone(at), stored-2*live
 		}
@@ -86,10 +86,37 @@ func (f *family) weigh(from []byte, asOf *grocksdb.Snapshot, backwards bool) (en
 		if len(it.Value()) >= largeBytes && reach(it.Key()) != nil {
 			return end, gain
 		}
-		live += uint64(len(it.Key()) + len(it.Value()) + tableEntryBytes)
+		passed.add(it.Key(), it.Value())
 	}
 	if it.Err() == nil {
 		_ = reach([]byte(last))
 	}
 	return end, gain
 }
+
+// liveBytes adds up what some records take in a table file, by compressing all of them. The ratio of a sample would not
+// do. Where it is too low, live values would look dead, and would be compacted again and again.
+type liveBytes struct {
+	block tableBlock
+	// ended is the sum of the earlier blocks.
+	ended uint64
+}
+
+func (l *liveBytes) add(key, value []byte) {
+	if !l.block.add(key, value) {
+		l.endBlock()
+		l.block.add(key, value)
+	}
+	if len(l.block.data) >= blockBytes {
+		l.endBlock()
+	}
+}
+
+// endBlock counts the last key twice, because the table's index may hold all of it.
+func (l *liveBytes) endBlock() {
+	b := &l.block
+	l.ended += uint64(float64(b.recordBytes)*max(b.ratio(), minWeighedRatio)) + uint64(len(b.last))
+	b.reset()
+}
+
+func (l *liveBytes) total() uint64 { return l.ended + l.block.recordBytes }

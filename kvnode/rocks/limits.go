@@ -235,8 +235,8 @@ const (
 	minDeadBytes = 8 << 20
 	// A probe reads between minWeighedBytes and maxWeighedBytes in each direction.
 	minWeighedBytes, maxWeighedBytes = 256 << 10, 128 << 20
-	// tableEntryBytes is what a table needs for a record beside its key and value.
-	tableEntryBytes = 16
+	// minWeighedRatio is the best compression that a probe credits to live records. It bounds how many it must unpack.
+	minWeighedRatio = 1.0 / 16
 	// maxProbeKeyBytes bounds the search for a key. Among keys with a longer common prefix, a probe begins at the first.
 	maxProbeKeyBytes = 512
 	// recentProbes is the number of probes over which the growth of a space is summed up.

@@ -112,13 +112,15 @@ type tableBlock struct {
 	data, last, packed []byte
 	records            int
 	recordBytes        uint64
+	// wholeValues is set if an excerpt must not stand for a large value.
+	wholeValues bool
 }
 
 func (b *tableBlock) reset() {
-	*b = tableBlock{data: b.data[:0], last: b.last[:0], packed: b.packed}
+	*b = tableBlock{data: b.data[:0], last: b.last[:0], packed: b.packed, wholeValues: b.wholeValues}
 }
 
-// add reports whether the record has found room. The first always does, but only a part of a large value.
+// add reports whether the record has found room. The first always does.
 func (b *tableBlock) add(key, value []byte) bool {
 	if b.records > 0 && len(b.data)+int(recordBytes(key, value)) > blockBytes {
 		return false
@@ -132,7 +134,11 @@ func (b *tableBlock) add(key, value []byte) bool {
 	}
 	b.data = binary.LittleEndian.AppendUint64(append(b.data, key[shared:]...), 1)
 	start := len(b.data)
-	b.data = appendExcerpt(b.data, value)
+	if b.wholeValues {
+		b.data = append(b.data, value...)
+	} else {
+		b.data = appendExcerpt(b.data, value)
+	}
 	b.last = append(b.last[:0], key...)
 	b.records++
 	b.recordBytes += recordBytes(key, b.data[start:])
