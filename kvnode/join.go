@@ -184,7 +184,7 @@ func (n *Node) openStore() error {
 		ReplyBytes:  n.config.RequestBytes,
 		MaxReplicas: n.config.MaxReplicas, CopyBytesPerSecond: n.config.SnapshotBytesPerSecond, CollectionCacheBytes: n.config.CollectionCacheBytes,
 		RecencyBytes: n.config.RecencyBytes, WatchedDirs: []string{n.config.DataDir, n.dir.path("db")},
-		Announce: n.announcer.announce, Log: n.config.Log, Metrics: n.config.Metrics,
+		Announce: n.announcer.announce, HasRouters: n.drainer.hasStreams, Log: n.config.Log, Metrics: n.config.Metrics,
 	})
 	if err != nil {
 		return err

@@ -62,6 +62,12 @@ func (d *drainer) tryAdd() bool {
 	return true
 }
 
+func (d *drainer) hasStreams() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.active > 0
+}
+
 func (d *drainer) done() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -13,3 +13,12 @@ func (r *Replica) AppliedAll() (index uint64, all bool) {
 	last, err := r.log.LastIndex()
 	return r.applied, err == nil && last == r.applied && len(r.writes.pending) == 0
 }
+
+// LastIndex returns the index of the last entry in the log, or the applied one if the log cannot tell.
+func (r *Replica) LastIndex() uint64 {
+	last, err := r.log.LastIndex()
+	if err != nil {
+		return r.applied
+	}
+	return last
+}

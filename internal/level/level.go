@@ -22,6 +22,10 @@ const (
 	MajoritySync Level = 16
 	// ColdStarts lets a leader raise the versions and revisions when all voters have restarted.
 	ColdStarts Level = 16
+	// Leases lets a key be a lease, and a leader extend leases after an interruption.
+	Leases Level = 16
+	// EtcdCopies bounds the values that one Txn of an etcd stores again.
+	EtcdCopies Level = 16
 	// DeletedEntries lets an etcd store the entries of deleted keys apart from those of existing ones.
 	DeletedEntries Level = 16
 

@@ -18,7 +18,7 @@ func (x *machineRig) searchForRedating() {
 
 func (x *machineRig) searchForGarbage() {
 	l := idleLeader{rig: x}
-	upkeep.NewRunner(upkeep.Config{}).NewReplica(1, l, l, nil).Tick()
+	upkeep.NewRunner(upkeep.Config{Elapsed: l.Now}).NewReplica(1, l, l, nil).Tick()
 }
 
 // idleLeader hosts the tasks of a shard in which nothing expires and they find no work.
@@ -33,6 +33,8 @@ func (idleLeader) Ended() bool                    { return false }
 func (idleLeader) Conditions() fitness.Conditions { return 0 }
 func (idleLeader) Level() level.Level             { return level.Newest }
 func (idleLeader) Now() uint64                    { return 0 }
+func (idleLeader) Applied() uint64                { return 0 }
+func (idleLeader) LastIndex() uint64              { return 0 }
 func (idleLeader) NextExpiry() uint64             { return 1 }
 
 func (l idleLeader) Search(_ string, search upkeep.Search, done func()) {

@@ -387,6 +387,7 @@ func (e *applied) handle(w *worker) {
 	if e.garbage {
 		e.replica.upkeep.NoteGarbage()
 	}
+	e.replica.upkeep.NoteApplied(&e.state)
 	e.replica.upkeep.NoteCounters(!e.counted)
 	e.replica.cuts.NoteApplied()
 	w.txns.countParts(e.replica)

@@ -192,6 +192,8 @@ type Config struct {
 	SnapshotIdle, SnapshotLifetime time.Duration
 	// Stalled reports whether the engine holds writes back. A nil function counts as false.
 	Stalled func() bool
+	// HasRouters reports whether any router is connected. A nil function counts as true.
+	HasRouters func() bool
 	// CacheFull reports whether open iterators occupy too much of the engine's cache. A scan of several shards then
 	// opens no further iterator. A nil function counts as false.
 	CacheFull func() bool
@@ -255,6 +257,9 @@ func (c Config) withDefaults() Config {
 	c.SnapshotLifetime = cmp.Or(c.SnapshotLifetime, time.Hour)
 	if c.Stalled == nil {
 		c.Stalled = func() bool { return false }
+	}
+	if c.HasRouters == nil {
+		c.HasRouters = func() bool { return true }
 	}
 	if c.CacheFull == nil {
 		c.CacheFull = func() bool { return false }

@@ -161,6 +161,8 @@ const (
 	// maxReservedBytes is the size of a reserve for requests that end a transaction. Such requests use the reserve
 	// when a queue is full (see useReserve). It is enough for thousands of them.
 	maxReservedBytes = 2 << 20
+	// maxRenewalBytes is the size up to which the renewal of a lease may pass other requests.
+	maxRenewalBytes = 16 << 10
 )
 
 // Limits on one page of a scan (pages.go).

@@ -48,7 +48,7 @@ func (w *worker) checkOverload(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 }
 
 // useReserve tries to admit a request despite a full queue, and reports whether it succeeded. Only a request that
-// ends a transaction qualifies, and it counts against maxReservedBytes (X8).
+// ends a transaction (X8) or renews a lease qualifies, and it counts against maxReservedBytes.
 //
 // Without this reserve, the store could deadlock: the queue may be full of requests that wait for that transaction's
 // locks.
@@ -56,10 +56,15 @@ func (r *Request) useReserve() bool {
 	if r.reserved {
 		return true
 	}
-	if !request.Resolves(r.Call) {
+	limit := int64(maxReservedBytes)
+	switch {
+	case request.Resolves(r.Call):
+	case r.renewsLease():
+		limit /= 2 // Renewals must not cause that deadlock.
+	default:
 		return false
 	}
-	if r.store.reserved.Add(r.bytes) > maxReservedBytes {
+	if r.store.reserved.Add(r.bytes) > limit {
 		r.store.reserved.Add(-r.bytes)
 		return false
 	}

@@ -119,7 +119,7 @@ func (wp *workerPacer) parks(h *replicaHandle, r *Request, nowMs uint64) bool {
 	if len(h.pacing.accounts) == 0 || r.isRead() || r.proposal.Command.OnlyPuts() {
 		return false
 	}
-	if r.account != nil || r.reservation.measured || request.Resolves(r.Call) { // the first two have passed before
+	if r.account != nil || r.reservation.measured || request.Resolves(r.Call) || r.renewsLease() { // the first two have passed before
 		return false
 	}
 	a := h.pacing.find(sourceOf(&r.proposal.Command))

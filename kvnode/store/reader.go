@@ -240,7 +240,7 @@ func (r *Request) describe(record *keys.Record, response *kvpb.GetResponse) {
 	response.Version = record.Version
 	response.Type = kvpb.ValueType(record.Type.Visible())
 	if record.Expiry != 0 {
-		response.ExpiryMs, response.TtlMs = record.Expiry, record.Expiry-r.at.leader
+		response.ExpiryMs, response.TtlMs = record.Expiry, record.Expiry-min(r.at.leader, record.Expiry-1) // a lease outlives its deadline
 	}
 }
 

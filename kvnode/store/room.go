@@ -107,7 +107,7 @@ func (wr *workerRoom) checkWrite(h *replicaHandle, r *Request) *kvpb.ErrorDetail
 		return nil
 	}
 	s := wr.of(h)
-	if (!s.outOfSpace && !wr.store.diskLow.Load()) || !h.raft.Leads() || request.OnlyDeletes(r.Call) || request.Resolves(r.Call) {
+	if (!s.outOfSpace && !wr.store.diskLow.Load()) || !h.raft.Leads() || request.OnlyDeletes(r.Call) || request.Resolves(r.Call) || r.renewsLease() {
 		return nil
 	}
 	switch {

@@ -4,6 +4,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/spare"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/request"
 )
 
 // workerSettler passes what a worker's leaders know of their followers' syncs on to their [settling], and holds back
@@ -84,7 +85,7 @@ func (ws *workerSettler) checkWrite(h *replicaHandle, r *Request, nowMs uint64) 
 	}
 	limitMs := uint64(s.config.MaxSyncLag.Milliseconds())
 	frozen := s.awaitsMajority(h) && h.raft.Fitness().NeedsFrozenVoter()
-	if (!frozen && h.settling.ageMs(0, nowMs) <= limitMs) || r.useReserve() {
+	if (!frozen && h.settling.ageMs(0, nowMs) <= limitMs) || (request.Resolves(r.Call) && r.useReserve()) {
 		return nil
 	}
 	// Wake the leader, in case it quiesced before a change of the durability settings turned this check on. It would

@@ -16,6 +16,7 @@ func (w *worker) handleRequests(requests []*Request) {
 			continue
 		}
 		if d := w.admit(h, r, now); d != nil {
+			h.noteRefusal(r, d)
 			r.refuse(d)
 			continue
 		}
@@ -99,6 +100,7 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkHashes(&r.proposal.Command); d != nil {
 		return d
 	}
+	h.dropEarlyLease(&r.proposal.Command)
 	if d := h.checkLevel(&r.proposal.Command); d != nil {
 		return h.ifLeading(d)
 	}

@@ -35,7 +35,7 @@ import (
 //	  planAndValue: term and number of the fence, number, length, value
 //	  stepOnly, stepAndWrites: see txn_steps.go
 //	IfVersion: version                 IfValue: length, value
-//	For, Until: ms
+//	For, Until: ms; from format 17 on, its bit 63 marks a lease
 //	session: client (u64), sequence, answered below, first sent
 //	the standby's epoch
 //	the ID of the freeze (u64), and in a step Step.FrozenMs
@@ -149,7 +149,7 @@ func (c *Command) AppendTo(b []byte) []byte {
 	case Unguarded, IfAbsent, IfPresent: // no operand
 	}
 	if c.Expiry.Timed() {
-		b = binary.AppendUvarint(b, c.Expiry.Ms)
+		b = binary.AppendUvarint(b, c.Expiry.encoded())
 	}
 	if s := &c.Session; s.Client != 0 {
 		b = binary.LittleEndian.AppendUint64(b, s.Client)
@@ -331,7 +331,7 @@ func (d *Decoder) command(c *Command) {
 	}
 	c.Expiry.Lifetime = Lifetime(flags & lifetimeBits >> lifetimeShift)
 	if c.Expiry.Timed() {
-		c.Expiry.Ms = d.uvarint()
+		c.Expiry.decode(d.uvarint())
 	}
 	if flags&sessionBit != 0 {
 		c.Session = Session{d.uint64(), d.uvarint(), d.uvarint(), d.uvarint()}

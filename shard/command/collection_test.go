@@ -37,7 +37,7 @@ func TestInvalidCommandsOfCollections(t *testing.T) {
 		"no key":               {Kind: Collection},
 		"the previous value":   {Kind: Collection, Key: k, ReturnPrevious: true},
 		"a condition on it":    {Kind: Collection, Key: k, Condition: Condition{Guard: IfValue}},
-		"an expiry":            {Kind: Collection, Key: k, Expiry: Expiry{For, 1}},
+		"an expiry":            {Kind: Collection, Key: k, Expiry: Expiry{Lifetime: For, Ms: 1}},
 		"a read alone":         {Kind: CollectionRead, Key: k},
 		"a read in a batch":    {Kind: Batch, Writes: []Command{{Kind: CollectionRead, Key: k}}},
 		"no garbage":           {Kind: Reclaim},

@@ -66,15 +66,29 @@ const (
 	AsBefore
 )
 
-// Expiry is the argument of a Put or Expire command that says when the key will expire. Other commands do not change
-// a key's expiry.
+// Expiry is the argument of a Put or Expire command that says when the key will expire. In a Reap it is what is left of
+// the key's grace period, if it is a lease (E11). Other commands do not change a key's expiry.
 type Expiry struct {
 	Lifetime Lifetime
-	Ms       uint64 // a duration if the lifetime is For, and a time if it is Until
+	// IsLease, with For, makes a string a lease (E12). It needs level.Leases.
+	IsLease bool
+	Ms      uint64 // a duration if the lifetime is For, and a time if it is Until
 }
 
 // Timed reports whether the expiry gives a duration or a time.
 func (e Expiry) Timed() bool { return e.Lifetime == For || e.Lifetime == Until }
+
+// leaseBit is above MaxTime.
+const leaseBit = 1 << 63
+
+func (e Expiry) encoded() uint64 {
+	if e.IsLease {
+		return e.Ms | leaseBit
+	}
+	return e.Ms
+}
+
+func (e *Expiry) decode(n uint64) { e.Ms, e.IsLease = n&^leaseBit, n&leaseBit != 0 }
 
 // When is the condition under which an Expire command applies. A record without an expiry counts as expiring later
 // than any time.

@@ -35,6 +35,9 @@ func (c *Command) Level() level.Level {
 	if c.IsFlush() {
 		needed = max(needed, level.Flushes)
 	}
+	if c.Expiry.IsLease {
+		needed = max(needed, level.Leases)
+	}
 	if c.StopsAtLimit {
 		needed = max(needed, past.LimitStops)
 	}

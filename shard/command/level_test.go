@@ -16,7 +16,7 @@ func firstLevelCommands() []Command {
 	k, v := []byte("key"), []byte("1.5")
 	return []Command{
 		{Kind: Put, Key: k, Value: v},
-		{Kind: Put, Key: k, Value: v, Condition: Condition{Guard: IfAbsent}, Expiry: Expiry{For, 5000}},
+		{Kind: Put, Key: k, Value: v, Condition: Condition{Guard: IfAbsent}, Expiry: Expiry{Lifetime: For, Ms: 5000}},
 		{Kind: Put, Key: k, Value: v, Condition: Condition{Guard: IfValue, Value: v}, Expiry: Expiry{Lifetime: AsBefore}},
 		{Kind: Delete, Key: k, Condition: Condition{Guard: IfPresent}, ReturnPrevious: true},
 		{Kind: Increment, Key: k, Number: -300, Session: Session{1 << 60, 9, 7, 1 << 40}},
@@ -24,7 +24,7 @@ func firstLevelCommands() []Command {
 		{Kind: IncrementFloat, Key: k, Value: v},
 		{Kind: Append, Key: k, Value: v},
 		{Kind: SetRange, Key: k, Value: v, Number: 200},
-		{Kind: Expire, Key: k, When: IfLater, Expiry: Expiry{Until, 1 << 41}},
+		{Kind: Expire, Key: k, When: IfLater, Expiry: Expiry{Lifetime: Until, Ms: 1 << 41}},
 		{Kind: Batch, Atomic: true, Writes: []Command{{Kind: Put, Key: k, Value: v}, {Kind: Delete, Key: k}}},
 		{Kind: DeleteRange, Key: v, Value: k, Number: 1024},
 		{Kind: Reap, Key: k, Condition: Condition{Guard: IfVersion, Version: 1<<48 | 5}},

@@ -137,7 +137,9 @@ func (c *Command) checkExpiry() error {
 		return fmt.Errorf("there is no expiry of kind %d", e.Lifetime)
 	case e.Ms > MaxTime, e.Lifetime == For && e.Ms == 0:
 		return fmt.Errorf("an expiry of %d ms; 1 to %d are possible", e.Ms, int64(MaxTime))
-	case e.Lifetime != Forever && c.Kind != Put && c.Kind != Expire:
+	case e.IsLease && e.Lifetime != For:
+		return fmt.Errorf("a lease needs a TTL")
+	case e.Lifetime != Forever && c.Kind != Put && c.Kind != Expire && (c.Kind != Reap || !e.IsLease):
 		return fmt.Errorf("only Put and Expire set an expiry")
 	case c.Kind == Expire && e.Lifetime == AsBefore:
 		return fmt.Errorf("an Expire cannot keep the expiry: give ttl_ms, at_ms or never")

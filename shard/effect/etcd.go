@@ -12,7 +12,7 @@ type Etcds interface {
 	// Apply runs an Etcd command.
 	Apply(head, encoded []byte) (Outcome, error)
 	// Reap runs the Reap of a record under an etcd's prefix. It reports false, and does nothing, if that is no timer.
-	Reap(key []byte, version uint64) (out Outcome, isTimer bool, err error)
+	Reap(key []byte, version, graceMs uint64) (out Outcome, isTimer bool, err error)
 	// Owns reports whether a key under an etcd's prefix has a head. Otherwise its namespace is no etcd.
 	Owns(key []byte) (bool, error)
 }
@@ -35,7 +35,7 @@ func (e *Evaluator) etcd(c *command.Command) (Outcome, error) {
 		}
 		return e.evict(c)
 	}
-	if out, isTimer, err := e.Etcds.Reap(c.Key, c.Condition.Version); isTimer || err != nil {
+	if out, isTimer, err := e.Etcds.Reap(c.Key, c.Condition.Version, c.Expiry.Ms); isTimer || err != nil {
 		return out, err
 	}
 	return e.reap(c)

@@ -82,7 +82,7 @@ type Change struct {
 	String *StringChange
 	// Renamed marks the deletion of a rename's source key. The collection and its nodes live on under the new key.
 	Renamed bool
-	// KeepsVersion marks a prune, which clients cannot see (C36). Record gets the version of Replaced.
+	// KeepsVersion marks a prune, which clients cannot see (C36), or the extension of a lease. Record gets the version of Replaced.
 	KeepsVersion bool
 }
 
@@ -108,6 +108,8 @@ type Evaluator struct {
 	WalkRanges func(ofKeys, ranges []command.Command, nowMs uint64) (Walk, error)
 	// Etcds is set in a shard's state machine, and only there.
 	Etcds Etcds
+	// IsReadOnly is set there too. It reports whether the shard is read-only, in which case no lease ends.
+	IsReadOnly func() bool
 	// Large gives transactions and ops the limits of a large job (X33).
 	Large bool
 	// Enlarger, if set, may give those limits to an op that exceeds the usual ones.
@@ -363,6 +365,9 @@ func (e *Evaluator) admit(r *keys.Record, expired bool, err error) (*keys.Record
 // the version given in the command.
 func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
 	stored, expired, err := e.Store.Get(c.Key)
+	if err == nil && stored != nil && stored.IsLease {
+		return e.reapLease(c, stored)
+	}
 	if err == nil && stored != nil && stored.HasExpiredFields(e.Store.Now()) {
 		return e.reapWith(collection.HReap, c.Key, stored)
 	}

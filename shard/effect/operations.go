@@ -27,7 +27,7 @@ func operate(c *command.Command, before *keys.Record, now uint64, out *Outcome) 
 	}
 	switch c.Kind {
 	case command.Put:
-		r = keys.Record{Value: c.Value, Expiry: r.Expiry} // Put stores a string, even over a collection
+		r = keys.Record{Value: c.Value, Expiry: r.Expiry, IsLease: c.Expiry.IsLease} // Put stores a string, even over a collection
 		r.Expiry, out.Refusal = expiryOf(&c.Expiry, r.Expiry, now)
 	case command.Delete:
 		if !exists {
@@ -56,6 +56,7 @@ func expire(c *command.Command, before *keys.Record, now uint64, out *Outcome) (
 		return keys.Record{}, reject
 	}
 	r := *before
+	r.IsLease, r.Extensions = c.Expiry.IsLease && !r.IsCollection(), 0
 	r.Expiry, out.Refusal = expiryOf(&c.Expiry, before.Expiry, now)
 	allowed, known := allows(c.When, before.Expiry, r.Expiry)
 	if !known {

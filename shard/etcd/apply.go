@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/internal/grace"
 )
 
 // Records is a shard's state as a command sees it. Reads see all earlier writes, and records that have expired. An error
@@ -80,10 +81,11 @@ func refusalOf(err error) (Refusal, bool) {
 	return errors.AsType[Refusal](err)
 }
 
-// Reap handles a timer that has expired, in place of its deletion. The key must pass [IsTimer].
+// Reap handles a timer that has expired, in place of its deletion. The key must pass [IsTimer]. graceMs is what is left of
+// the grace period after the shard's last interruption (E11).
 //
 // If "more" is true, the timer has been set to the next millisecond, and the leader should reap it again soon.
-func Reap(records Records, timerKey []byte) (more bool, err error) {
+func Reap(records Records, timerKey []byte, graceMs uint64) (more bool, err error) {
 	prefix, _ := PrefixOf(timerKey)
 	id, _ := prefix.idOf(timerKey, timerTag)
 	m := machine{records: records, prefix: prefix, headKey: prefix.Head(), nowMs: records.Now()}
@@ -95,7 +97,7 @@ func Reap(records Records, timerKey []byte) (more bool, err error) {
 	case !stamped: // A timer never jumps, because a restore may still be writing the records (E3).
 		return false, records.Delete(timerKey)
 	case records.ReadOnly():
-		return false, m.setTimer(id, extensionMs, Timer{})
+		return false, m.setTimer(id, grace.MinMs, Timer{})
 	}
 	if err := m.skipIfDue(); err != nil {
 		return false, err
@@ -105,7 +107,7 @@ func Reap(records Records, timerKey []byte) (more bool, err error) {
 	case id == 0:
 		more, err = m.step()
 	default:
-		err = m.expire(id)
+		err = m.expire(id, graceMs)
 	}
 	if err != nil {
 		return false, err

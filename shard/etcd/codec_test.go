@@ -53,7 +53,7 @@ func formats() []format {
 		formatOf("deletion", etcd.Change{Entry: deletion, TimeMs: 99, Key: []byte("k")},
 			(*etcd.Change).Encode, etcd.DecodeChange, "010900000102000000006300016b"),
 		formatOf("lease", etcd.Lease{TTL: 60, Keys: 2, KeyBytes: 9}, (*etcd.Lease).Encode, etcd.DecodeLease, "013c0209"),
-		formatOf("timer", etcd.Timer{Extended: true}, (*etcd.Timer).Encode, etcd.DecodeTimer, "0101"),
+		formatOf("timer", etcd.Timer{Extensions: 1}, (*etcd.Timer).Encode, etcd.DecodeTimer, "0101"),
 		formatOf("outcome", outcome, (*etcd.Outcome).Encode, etcd.DecodeOutcome, "0109ac020202010001c801"),
 		commandFormat("nothing", etcd.Command{}, "0100"),
 		commandFormat("create", etcd.Command{Kind: etcd.Create, HistoryMs: 1000}, "0101e807"),

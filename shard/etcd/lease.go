@@ -3,6 +3,9 @@ package etcd
 import (
 	"bytes"
 	"errors"
+	"math"
+
+	"github.com/miruvor/miruvor/shard/internal/grace"
 )
 
 // Lease is an `l` record. A lease exists as long as this record does, even if its timer has expired.
@@ -30,7 +33,8 @@ func DecodeLease(b []byte) (Lease, error) {
 	return l, d.finish("a lease")
 }
 
-func (l *Lease) ttlMs() uint64 { return uint64(l.TTL) * 1000 }
+// TTLMs returns the TTL in ms.
+func (l *Lease) TTLMs() uint64 { return uint64(l.TTL) * 1000 }
 
 // AttachmentValue returns the value of an `a` record, whose key says everything.
 func AttachmentValue() []byte { return []byte{Format} }
@@ -38,23 +42,38 @@ func AttachmentValue() []byte { return []byte{Format} }
 // Timer is a `t` record. The record's expiry is the lease's deadline. Plain reads hide an expired record, so a reader that
 // finds a lease without a timer must take it for one with no time left.
 type Timer struct {
-	// Extended says that the timer was late, and has been set once more (E9).
-	Extended bool
+	// Extensions counts how often the timer has been set again since the last renewal (E9).
+	Extensions uint8
 }
 
 // Encode returns the value of the record.
 func (t Timer) Encode() []byte {
 	e := newEncoder(1)
-	e.flags(t.Extended)
+	e.uint(uint64(t.Extensions))
 	return e
 }
 
 // DecodeTimer is the inverse of [Timer.Encode].
 func DecodeTimer(b []byte) (Timer, error) {
-	var t Timer
 	d := newDecoder(b)
-	d.flags(&t.Extended)
+	t := Timer{Extensions: uint8(d.upTo(math.MaxUint8))}
 	return t, d.finish("a timer")
+}
+
+// LeaseOfTimer returns the key of the lease that a record is the timer of.
+func LeaseOfTimer(record []byte) (leaseKey []byte, isTimer bool) {
+	if !IsTimer(record) {
+		return nil, false
+	}
+	prefix, _ := PrefixOf(record)
+	id, _ := prefix.idOf(record, timerTag)
+	return prefix.Lease(id), true
+}
+
+// IsRenewal reports whether an encoded command is a Renew, without decoding the rest.
+func IsRenewal(encoded []byte) bool {
+	d := newDecoder(encoded)
+	return d.uint() == uint64(Renew)
 }
 
 func (m *machine) setTimer(id int64, afterMs uint64, t Timer) error {
@@ -86,7 +105,7 @@ func (m *machine) grant(id, ttl int64) (Outcome, error) {
 	if err := m.records.Insert(m.prefix.Lease(id), l.Encode()); err != nil {
 		return Outcome{}, err
 	}
-	return Outcome{TTL: l.TTL}, m.setTimer(id, l.ttlMs(), Timer{})
+	return Outcome{TTL: l.TTL}, m.setTimer(id, l.TTLMs(), Timer{})
 }
 
 // renew writes only the timer, so it wakes no watch. It also saves a lease whose timer has expired but is not reaped yet,
@@ -96,7 +115,7 @@ func (m *machine) renew(id int64) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, err
 	}
-	return Outcome{TTL: l.TTL}, m.setTimer(id, l.ttlMs(), Timer{})
+	return Outcome{TTL: l.TTL}, m.setTimer(id, l.TTLMs(), Timer{})
 }
 
 // revoke deletes a lease, and its keys in their order and in one revision.
@@ -137,18 +156,19 @@ func (m *machine) revoke(id int64) (Outcome, error) {
 }
 
 // expire handles the timer of a lease (E9).
-func (m *machine) expire(id int64) error {
+func (m *machine) expire(id int64, graceMs uint64) error {
 	r, _, err := m.records.Get(m.prefix.Timer(id))
 	if err != nil {
 		return err
 	}
 	t, _ := DecodeTimer(r.Value) // A damaged timer counts as one that was not extended.
+	afterMs := grace.Lease{LateMs: m.nowMs - min(m.nowMs, r.ExpiryMs), LeftMs: graceMs, Extensions: t.Extensions}.ExtensionMs()
 	awaitsRestart := m.head.NextRestart != 0 && uint64(id) >= m.head.NextRestart
 	switch {
 	case awaitsRestart:
 		_, err = m.renew(id)
-	case m.nowMs > r.ExpiryMs+lateMs && !t.Extended:
-		err = m.setTimer(id, extensionMs, Timer{Extended: true})
+	case afterMs > 0:
+		err = m.setTimer(id, afterMs, Timer{Extensions: t.Extensions + 1})
 	default:
 		_, err = m.revoke(id)
 	}
@@ -177,7 +197,7 @@ func (m *machine) restartTimers() error {
 		case len(restarts) == restartedTimers.Get():
 			m.head.NextRestart = uint64(id)
 		default:
-			restarts = append(restarts, restart{id, l.ttlMs()})
+			restarts = append(restarts, restart{id, l.TTLMs()})
 		}
 		return m.head.NextRestart == 0
 	})

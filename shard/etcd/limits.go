@@ -38,9 +38,6 @@ const (
 	// MinTTL and MaxTTL are etcd's bounds, in seconds. A shorter TTL is raised, and a longer one is refused.
 	MinTTL = 2
 	MaxTTL = 9_000_000_000
-	// A timer that is more than lateMs late is set once more, for extensionMs (E9).
-	lateMs      = 2_000
-	extensionMs = 10_000
 )
 
 // restartedTimers is the number of timers that a jump restarts at once. Further ones follow in steps of that size.

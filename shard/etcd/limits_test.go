@@ -162,7 +162,7 @@ func TestAFaultOfTheStoreIsReturnedAndTheWorkResumes(t *testing.T) {
 	for key, dueMs := s.nextTimer(); key != ""; key, dueMs = s.nextTimer() {
 		s.nowMs = dueMs
 		failEachCall(func() error {
-			_, err := etcd.Reap(s, []byte(key))
+			_, err := etcd.Reap(s, []byte(key), 0)
 			return err
 		})
 	}

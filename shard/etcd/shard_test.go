@@ -198,7 +198,7 @@ func (s *shard) reapNext(byMs uint64) bool {
 		return false
 	}
 	s.nowMs = max(s.nowMs, dueMs)
-	must(etcd.Reap(s, []byte(key)))
+	must(etcd.Reap(s, []byte(key), 0))
 	return true
 }
 

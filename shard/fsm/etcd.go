@@ -36,7 +36,7 @@ func (s etcds) Apply(head, encoded []byte) (effect.Outcome, error) {
 }
 
 // Reap fires a timer that has expired. As for a hash with expired fields, EntryBudgetExceeded asks for the next step at once.
-func (s etcds) Reap(key []byte, version uint64) (out effect.Outcome, isTimer bool, err error) {
+func (s etcds) Reap(key []byte, version, graceMs uint64) (out effect.Outcome, isTimer bool, err error) {
 	if !etcd.IsTimer(key) {
 		return effect.Outcome{}, false, nil
 	}
@@ -45,7 +45,7 @@ func (s etcds) Reap(key []byte, version uint64) (out effect.Outcome, isTimer boo
 		return effect.Outcome{}, true, err
 	}
 	r := &etcdRecords{m: s.m, readOnly: s.m.state.Mode.Kind != command.ReadWrite || s.m.state.Gates.Of(key).Kind != command.GateOpen}
-	more, err := etcd.Reap(r, key)
+	more, err := etcd.Reap(r, key, graceMs)
 	s.m.evaluator.Work += min(r.work+r.copied/copyDiscount, maxTimerWork)
 	if more {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, true, err

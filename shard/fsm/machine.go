@@ -101,6 +101,7 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 	m.evaluator.Store = records{m}
 	m.evaluator.WalkRanges = m.walkRanges
 	m.evaluator.Etcds = etcds{m}
+	m.evaluator.IsReadOnly = func() bool { return m.state.Mode.Kind == command.ReadOnly }
 	m.evaluator.Glance = records{m}.glance
 	m.evaluator.Pause = m.pauses.ifDue
 	m.txns = txns{table: newTxns(s.Version()), limits: defaultTxnLimits}

@@ -28,7 +28,7 @@ type write struct {
 	record  keys.Record
 	deleted bool
 	cause   cause
-	// keepsVersion marks a prune, which clients cannot see (C36).
+	// keepsVersion marks a prune, which clients cannot see (C36), or the extension of a lease.
 	keepsVersion bool
 	// A buffered value may be freed early if a later write overwrites its key. droppedBytes then holds the value's
 	// length, which is still needed to report this write to watches.

@@ -89,6 +89,9 @@ func (s records) Write(c effect.Change) (uint64, error) {
 
 // writeAt writes at the time nowMs, which is earlier than the shard's time shardMs under a freeze.
 func (s records) writeAt(c *effect.Change, nowMs, shardMs uint64) (uint64, error) {
+	if c.KeepsVersion && c.Record.IsLease {
+		return s.Version(), s.m.writeExtension(c)
+	}
 	s.m.noteRemovedExpiry(c, nowMs)
 	s.m.dateExpiry(c, nowMs, shardMs)
 	if s.m.observer != nil {

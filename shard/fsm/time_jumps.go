@@ -88,7 +88,7 @@ func (t *Timeline) addJump(added jump) {
 func (m *Machine) noteRemovedExpiry(c *effect.Change, nowMs uint64) {
 	switch old := c.Replaced; {
 	case old == nil:
-	case old.Expired(nowMs):
+	case old.Expired(nowMs), old.IsLease && c.Kind == command.Reap:
 		m.noteExpired(old.StartMs(), old.Expiry)
 	case c.Op != nil && c.Op.Code == collection.HReap:
 		m.noteExpired(0, nowMs)

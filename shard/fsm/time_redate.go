@@ -116,7 +116,7 @@ func (m *Machine) searchRedating(cursor []byte, firstMs uint64, end []byte) (c *
 		}
 		if r.StartMs() > m.state.Time && m.state.Mode.Kind != command.Standby {
 			writes = append(writes, command.Command{
-				Kind: command.Expire, Key: bytes.Clone(key), Expiry: command.Expiry{Lifetime: command.For, Ms: r.TTL},
+				Kind: command.Expire, Key: bytes.Clone(key), Expiry: command.Expiry{Lifetime: command.For, Ms: r.TTL, IsLease: r.IsLease},
 				Condition: command.Condition{Guard: command.IfVersion, Version: r.Version},
 			})
 		}

@@ -24,6 +24,10 @@ type Record struct {
 	// this ID.
 	Collection uint64
 	Type       collection.Type
+	// IsLease marks a string whose owner renews it. It does not expire by itself, but lives until a Reap removes it (E12).
+	// Extensions counts the Reaps that have extended it instead, since the last renewal.
+	IsLease    bool
+	Extensions uint8
 }
 
 const (
@@ -34,6 +38,8 @@ const (
 	headFormat = 2
 	// withTTL is added to either format if the uvarint TTL follows the expiry.
 	withTTL = 2
+	// withLease is added to any of these formats if the record is a lease. The u8 of its extensions follows the TTL.
+	withLease = 4
 )
 
 // IsHead reports whether the record is the head of a collection or of a chunked string, and so holds no value. It is
@@ -41,7 +47,7 @@ const (
 func (r *Record) IsHead() bool { return r != nil && r.Type != collection.String }
 
 // Expired reports whether the record has expired at the given shard time.
-func (r *Record) Expired(now uint64) bool { return r.Expiry != 0 && r.Expiry <= now }
+func (r *Record) Expired(now uint64) bool { return r.Expiry != 0 && r.Expiry <= now && !r.IsLease }
 
 // ExpiresBetween reports whether the record, or the first field of its hash, expires after fromMs and by toMs. The
 // record may be nil.
@@ -103,6 +109,10 @@ func AppendRecord(b []byte, r Record) []byte {
 		b[start] += withTTL
 		b = binary.AppendUvarint(b, r.TTL)
 	}
+	if r.IsLease {
+		b[start] += withLease
+		b = append(b, r.Extensions)
+	}
 	if r.IsHead() {
 		b[start] += headFormat - stringFormat
 		b = binary.LittleEndian.AppendUint64(append(b, byte(r.Type)), r.Collection)
@@ -112,7 +122,7 @@ func AppendRecord(b []byte, r Record) []byte {
 
 // ParseRecord decodes a record; its value points into b.
 func ParseRecord(b []byte) (Record, error) {
-	if err := CheckFormat(b, headFormat+withTTL); err != nil {
+	if err := CheckFormat(b, headFormat+withTTL+withLease); err != nil {
 		return Record{}, fmt.Errorf("record: %w", err)
 	}
 	if len(b) < 10 {
@@ -124,6 +134,10 @@ func ParseRecord(b []byte) (Record, error) {
 	}
 	r := Record{Version: binary.LittleEndian.Uint64(b[1:]), Expiry: expiry, Value: b[9+n:]}
 	format := b[0]
+	r.IsLease = format > withLease
+	if r.IsLease {
+		format -= withLease
+	}
 	if format > headFormat {
 		format -= withTTL
 		r.TTL, n = binary.Uvarint(r.Value)
@@ -131,6 +145,12 @@ func ParseRecord(b []byte) (Record, error) {
 			return Record{}, errors.New("record: no TTL")
 		}
 		r.Value = r.Value[n:]
+	}
+	if r.IsLease {
+		if r.Expiry == 0 || len(r.Value) == 0 {
+			return Record{}, errors.New("record: a lease without a deadline or a count of extensions")
+		}
+		r.Extensions, r.Value = r.Value[0], r.Value[1:]
 	}
 	if format == stringFormat {
 		return r, nil

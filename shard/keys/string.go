@@ -44,7 +44,7 @@ func (r *Record) Assemble(nodes collection.Nodes) (Record, error) {
 		return *r, nil
 	}
 	value, err := collection.OpenText(collection.Stored{Exists: true, Type: r.Type, Body: r.Value, Nodes: nodes}).Bytes()
-	return Record{Value: value, Version: r.Version, Expiry: r.Expiry}, err
+	return Record{Value: value, Version: r.Version, Expiry: r.Expiry, IsLease: r.IsLease}, err
 }
 
 // ServedInChunks reports whether a job gets the record as a head and chunks. That includes a large string which is

@@ -107,6 +107,7 @@ func commandOfCall(r *kvpb.Request) (c command.Command, ok bool) {
 	}
 	w := Of(r)
 	w.fill(&c)
+	c.Expiry.IsLease = c.Expiry.Lifetime == command.For && w.Expiry.GetLease()
 	return c, w.known()
 }
 

@@ -14,6 +14,7 @@
 //	how often work starts, and how much at once  runner.go, limits.go
 //	keeping up with writers; reports of delays   backlog.go
 //	expiry; the keys per command                 expiry.go; shard/fsm/limits.go (MaxReap)
+//	when leases get a grace period; its length   interruptions.go; shard/internal/grace
 //	when the nodes of deleted collections go     reclaim.go
 //	counting the keys of older shards            count.go
 //	rising to the floor and the cluster's level  raise.go

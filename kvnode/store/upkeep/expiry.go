@@ -5,23 +5,33 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// expiry is the task that removes expired records. Reads do not depend on this task, because they hide a record as
-// soon as it has expired (R34).
+// expiry is the task that removes expired records. Reads hide a record as soon as it has expired (R34), so only the
+// end of a lease depends on this task.
 type expiry struct {
-	config  *Config
-	shard   Shard
-	backlog *backlog
-	pace    pace
-	found   fsm.Expired
+	runner        *Runner
+	shard         Shard
+	interruptions *interruptions
+	backlog       *backlog
+	pace          pace
+	found         fsm.Expired
 }
 
 func (e *expiry) Due() bool { return e.shard.NextExpiry() <= e.shard.Now() }
 
+// Begin does nothing while no renewal can get through, because a Reap could then commit and use up a lease's extensions.
+// Other keys can wait too, because reads hide them, and few are added meanwhile.
 func (e *expiry) Begin() Search {
-	now := e.shard.Now()
+	now := e.shard.Now() // A pause before this line is an interruption, and one after it makes no further lease due.
+	if !e.runner.checkReach() || e.interruptions.refusesRenewals() {
+		return nil
+	}
+	last := e.interruptions.last()
 	return func(m *fsm.Machine) (err error) {
 		e.found, err = m.Due(now, e.pace.commands(m.ExpiriesWritten(), fsm.MaxReap))
-		return err
+		if err != nil {
+			return err
+		}
+		return m.AddGrace(e.found.Commands, last)
 	}
 }
 
@@ -30,7 +40,7 @@ func (e *expiry) Commands() []command.Command {
 	e.found = fsm.Expired{} // an idle replica must not keep a batch of keys in memory
 	e.pace.behind = found.More
 	if found.OldestMs != 0 {
-		e.backlog.note(found.OldestMs, e.config.Elapsed())
+		e.backlog.note(found.OldestMs, e.runner.config.Elapsed())
 	}
 	return found.Commands
 }

@@ -10,6 +10,9 @@ const (
 	maxRaises = 64
 	// A store reports a problem if the nodes of a deleted collection, or an expired key, have waited this long.
 	garbageStuckAfter, expiryBehindAfter = 10 * time.Minute, 5 * time.Minute
+	// slowMs is the shortest delay that counts as an interruption. Clients of etcd renew its shortest lease 1.3 s before
+	// the deadline.
+	slowMs = 1000
 	// maxCommandsPerStep lets a step keep up with 65,536 writes in flight to one shard.
 	maxCommandsPerStep = 256
 )

@@ -69,6 +69,10 @@ type Shard interface {
 	Term() uint64
 	// Applied is the index of the last applied entry.
 	Applied() uint64
+	// LastIndex is the index of the last entry in the log.
+	LastIndex() uint64
+	// Version is that of the newest applied write.
+	Version() uint64
 	// Settled is the index up to which the leader and a majority of the voters have applied and synced the log.
 	Settled() uint64
 }
@@ -126,6 +130,8 @@ type Replica struct {
 	reclaim  reclaim
 	count    count
 	majority majority
+
+	interruptions interruptions
 }
 
 // NewReplica creates the background tasks of a replica that begins to run. The caller supplies one of them: the task
@@ -134,8 +140,10 @@ func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task)
 	r := &Replica{runner: u, id: id, host: host, shard: shard, count: count{stepBytes: u.config.CountStepBytes}}
 	r.reclaim = reclaim{config: &u.config, shard: shard, backlog: &r.backlogs[reclaiming]}
 	r.majority = majority{config: &u.config, shard: shard}
+	r.interruptions = interruptions{config: &u.config, shard: shard}
 	r.tasks = [kinds]Task{
-		expiring: &expiry{config: &u.config, shard: shard, backlog: &r.backlogs[expiring]}, reclaiming: &r.reclaim, trimming: trim,
+		expiring:   &expiry{runner: u, shard: shard, interruptions: &r.interruptions, backlog: &r.backlogs[expiring]},
+		reclaiming: &r.reclaim, trimming: trim,
 		counting: &r.count, rising: rise{u, id}, raising: raise{u, shard}, resetting: reset{shard}, redating: &redate{shard: shard},
 		settingMajority: &r.majority,
 	}
@@ -147,6 +155,7 @@ func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task)
 //
 // Tick also takes a shard from Ending to Off. That needs no limit, because the sweep that began the Ending had one.
 func (r *Replica) Tick() {
+	r.interruptions.tick()
 	r.start(expiring)
 	r.start(reclaiming)
 	if r.majority.isEnding() {

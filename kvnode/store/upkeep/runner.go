@@ -17,8 +17,10 @@ type Config struct {
 	// Workers is the number of workers in the store, each with its own Runner. A Runner divides the store-wide limit
 	// maxRaises by this number to get its share.
 	Workers int
-	// Elapsed is the store's monotonic clock, in milliseconds.
-	Elapsed func() uint64
+	// Elapsed is the store's monotonic clock, and Clock its wall clock, in milliseconds.
+	Elapsed, Clock func() uint64
+	// HasRouters reports whether any router is connected to the store.
+	HasRouters func() bool
 	// TargetLevel returns the feature level to which shards should be raised. Below the floor, none is raised.
 	TargetLevel func() level.Level
 	// WantsMajority reports whether the store's plan wants its shards at command.MajorityOn.
@@ -42,6 +44,9 @@ type Runner struct {
 	// Tick skips the search for these replicas.
 	countsDue   bool
 	targetLevel level.Level // the feature level to which shards are raised, cached from Config.TargetLevel
+	// checkedMs is the wall clock's time at the last call of checkReach, and hadRouters its result.
+	checkedMs  uint64
+	hadRouters bool
 
 	delays [kinds]delay
 }
@@ -52,6 +57,7 @@ func NewRunner(c Config) *Runner { return &Runner{config: c} }
 // Tick starts the background tasks that even idle replicas need: raising the feature level, setting the majority sync,
 // counting keys, resetting the time, and trimming the history of changes. The argument is the worker's tick count.
 func (u *Runner) Tick(ticks uint64) {
+	u.checkReach()
 	if ticks%sweepTicks == 0 {
 		u.targetLevel = u.config.TargetLevel()
 		u.sweep(rising, math.MaxInt) // maxRaises would prolong the outage, because these shards serve nothing.

@@ -22,6 +22,7 @@ type fakeReplica struct {
 	proposals                 []*fsm.Proposal
 	stage                     command.MajoritySync
 	term, applied, settled    uint64
+	lastIndex, version        uint64
 }
 
 func (f *fakeReplica) Leads() bool                     { return !f.follows }
@@ -39,6 +40,8 @@ func (f *fakeReplica) MembersSupport(level.Level) bool { return !f.oldMember }
 func (f *fakeReplica) MajoritySync() command.MajoritySync { return f.stage }
 func (f *fakeReplica) Term() uint64                       { return f.term }
 func (f *fakeReplica) Applied() uint64                    { return f.applied }
+func (f *fakeReplica) LastIndex() uint64                  { return f.lastIndex }
+func (f *fakeReplica) Version() uint64                    { return f.version }
 func (f *fakeReplica) Settled() uint64                    { return f.settled }
 
 func (f *fakeReplica) Search(_ string, _ Search, done func()) { f.searches = append(f.searches, done) }
@@ -65,8 +68,8 @@ func newRunner(replicas int, target level.Level) (*Runner, []*fakeReplica) {
 	all, fakes := make([]*Replica, replicas), make([]*fakeReplica, replicas)
 	u := NewRunner(Config{
 		Replicas: slices.Values(all), Workers: maxRaises / 2,
-		Elapsed: func() uint64 { return 1 }, TargetLevel: func() level.Level { return target },
-		WantsMajority: func() bool { return false },
+		Elapsed: func() uint64 { return 1 }, Clock: func() uint64 { return 1 }, TargetLevel: func() level.Level { return target },
+		WantsMajority: func() bool { return false }, HasRouters: func() bool { return true },
 	})
 	for i := range all {
 		f := &fakeReplica{level: level.Oldest}

@@ -236,7 +236,7 @@ func (x *etcdWorkload) settle() {
 	x.mustAnswer(func(then func(*operation)) {
 		newClient(x.World, 1002).do(x.operationOf(&etcd.Command{Kind: etcd.Create, HistoryMs: etcd.MinHistoryMs}), then)
 	})
-	const limit = 20 * second // A timer that was late or has met a gate is set again for 10 s.
+	const limit = 80 * second // A lease gets 10 s after a gate, and after each of up to six interruptions.
 	if !x.poll(limit, func() bool { return x.leftover() == "" }) {
 		x.fail("the etcd still has the record %q, %v after the last fault", x.leftover(), limit)
 	}

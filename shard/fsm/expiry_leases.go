@@ -1,0 +1,63 @@
+package fsm
+
+import (
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/etcd"
+	"github.com/miruvor/miruvor/shard/internal/grace"
+)
+
+// Interruption is the end of the last period in which the owners of leases may have been unable to renew them (E11).
+type Interruption struct {
+	AgoMs uint64
+	// Version is that of the shard's newest write at that time. A lease with a higher one has been renewed since.
+	Version uint64
+}
+
+// AddGrace writes into the commands of [Machine.Due] what is left of each key's grace period. Only leases get that time,
+// but the index of expiries does not say which keys those are.
+func (m *Machine) AddGrace(due []command.Command, last Interruption) error {
+	if m.state.Level < level.Leases || last.AgoMs >= grace.MaxMs {
+		return nil
+	}
+	for i := range due {
+		for j := range due[i].Writes {
+			reap := &due[i].Writes[j]
+			if reap.Condition.Version > last.Version {
+				continue
+			}
+			periodMs, err := m.gracePeriodMs(reap.Key)
+			if err != nil {
+				return err
+			}
+			if last.AgoMs < periodMs {
+				reap.Expiry = command.Expiry{Lifetime: command.For, Ms: periodMs - last.AgoMs, IsLease: true}
+			}
+		}
+	}
+	return nil
+}
+
+// gracePeriodMs is longer for the long leases of an etcd, because not all of its clients repeat a renewal that has failed.
+func (m *Machine) gracePeriodMs(key []byte) (uint64, error) {
+	leaseKey, isTimer := etcd.LeaseOfTimer(key)
+	if !isTimer {
+		return grace.MinMs, nil
+	}
+	stored, err := m.read(leaseKey)
+	if stored == nil {
+		return 0, err
+	}
+	lease, _ := etcd.DecodeLease(stored.Value) // Any period will do for a damaged lease.
+	return grace.PeriodMs(lease.TTLMs()), nil
+}
+
+// writeExtension stores a later deadline for a key that is a lease. It takes no version, and the history leaves it out.
+func (m *Machine) writeExtension(c *effect.Change) error {
+	if err := counting(records{m}).write(c); err != nil {
+		return err
+	}
+	m.stage(write{key: c.Key, record: c.Record, cause: cause{kind: command.Reap}, keepsVersion: true}, c.Replaced)
+	return nil
+}
