@@ -32,6 +32,16 @@ func TTL(d time.Duration) WriteOption {
 	}
 }
 
+// Lease is like [TTL], for a key that its owner renews with [Client.Expire]. If the key runs out during an outage or an
+// election or just after it, the cluster keeps it for 10 s after that, so that the owner can get through. In a batch or a
+// transaction, Lease is the same as TTL.
+func Lease(d time.Duration) WriteOption {
+	return func(o *writeOptions) {
+		TTL(d)(o)
+		o.expiry.Lease = true
+	}
+}
+
 // ExpireAt makes the record expire at the given time. The zero time means never, as in [Record]. Any other time in
 // the past deletes the key.
 func ExpireAt(t time.Time) WriteOption {

@@ -97,7 +97,7 @@ func (c *contender) put(ctx context.Context, condition client.WriteOption) (clie
 	// validity, so that there is still time to renew the lock.
 	writing, cancel := context.WithTimeout(ctx, claim.options.validity()/2)
 	defer cancel()
-	w, err := claim.kv.Put(writing, claim.key, claim.owner, client.TTL(claim.options.TTL), condition)
+	w, err := claim.kv.Put(writing, claim.key, claim.owner, client.Lease(claim.options.TTL), condition)
 	switch {
 	case err != nil && !errors.Is(err, client.ErrRefused):
 		c.uncertain = true

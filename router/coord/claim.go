@@ -17,6 +17,9 @@ var (
 	// ErrLost means that a claim has ended because its key was removed or overwritten, or could not be renewed in
 	// time. Test for it with errors.Is.
 	ErrLost = errors.New("coord: the claim is lost")
+	// ErrLapsed is the kind of ErrLost that says that a claim could not be renewed in time. The key may still belong to
+	// the claim: see [Claim.Resume].
+	ErrLapsed = fmt.Errorf("%w: it was not renewed", ErrLost)
 	// ErrReleased is the error of a claim after Release.
 	ErrReleased = errors.New("coord: the claim is released")
 
@@ -25,8 +28,8 @@ var (
 )
 
 // Claim is a process's hold on a key, as returned by Lock, Campaign and Register. The key has a TTL, which the claim
-// renews in the background. Once a claim is released or lost, it has ended for good. A Claim is safe for concurrent
-// use.
+// renews in the background. Once a claim is released or lost, it has ended for good, but [Claim.Resume] can continue
+// it after an outage. A Claim is safe for concurrent use.
 //
 // If renewals fail, the claim ends at least Options.Margin before its key expires. The claim counts its time from
 // when it sent the last successful write. The store starts the TTL later, on receiving that write. So the guarantee
@@ -44,6 +47,8 @@ type Claim struct {
 	end     context.CancelCauseFunc
 	renewed atomic.Pointer[time.Time] // renewed is when the last successful write or renewal of the key was sent.
 	failure atomic.Pointer[error]     // the error of the last renewal, or nil if it succeeded
+	// successor is the claim that Resume has returned. Release sets it to the claim itself, which rules out a later one.
+	successor atomic.Pointer[Claim]
 
 	// Each renewal checks that the key still belongs to this claim, in one of two ways:
 	//   - For a lock or an election, the key must hold the unique value in c.owner.
@@ -85,7 +90,7 @@ func (c *Claim) Err() error {
 
 // lapse ends a claim whose time is up.
 func (c *Claim) lapse() {
-	cause := fmt.Errorf("%w: it was not renewed for %v", ErrLost, c.options.validity())
+	cause := fmt.Errorf("%w for %v", ErrLapsed, c.options.validity())
 	if failure := c.failure.Load(); failure != nil {
 		cause = fmt.Errorf("%w: %w", cause, *failure)
 	}
@@ -125,6 +130,10 @@ func (c *Claim) Held() client.Comparison {
 // up to a second after ctx has ended, so "defer claim.Release(ctx)" works even if ctx is cancelled. If Release fails,
 // the key expires by itself. It is safe to call Release twice, or on a lost claim.
 func (c *Claim) Release(ctx context.Context) error {
+	c.successor.CompareAndSwap(nil, c)
+	if next := c.successor.Load(); next != c {
+		return next.Release(ctx)
+	}
 	ctx, cancel := forCleanup(ctx)
 	defer cancel()
 	c.end(ErrReleased)
@@ -205,22 +214,28 @@ func (c *Claim) renew() error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.remaining())
 	defer cancel()
-	w, err := c.kv.Expire(ctx, c.key, client.TTL(c.options.TTL), c.ifOwn())
+	w, err := c.kv.Expire(ctx, c.key, client.Lease(c.options.TTL), c.ifOwn())
 	if err == nil && c.adoptCopy(w) {
-		w, err = c.kv.Expire(ctx, c.key, client.TTL(c.options.TTL), c.ifOwn())
+		w, err = c.kv.Expire(ctx, c.key, client.Lease(c.options.TTL), c.ifOwn())
 	}
 	switch {
 	case c.owner == nil && errors.Is(err, client.ErrUnknown):
 		return fmt.Errorf("%w: the version of its key is unknown: %w", ErrLost, err)
 	case err != nil:
 		return err
-	case !w.Applied && w.Previous == nil:
-		return errRemoved
 	case !w.Applied:
-		return errReplaced
+		return lossOf(w)
 	}
 	c.version, c.expiry = w.Version, w.Expiry
 	return nil
+}
+
+// lossOf explains a renewal that was not applied.
+func lossOf(w client.Write) error {
+	if w.Previous == nil {
+		return errRemoved
+	}
+	return errReplaced
 }
 
 // adoptCopy takes over the key's version if a write has failed only because that has changed, as it does when a

@@ -12,6 +12,9 @@
 // off, the key expires. The claim's context ends before that, so the holder stops before the next holder starts. A
 // paused process cannot stop in time, so protect shared resources with [Claim.Fence] or [Claim.Held].
 //
+// An outage of the cluster does not expire the key. If it has lasted long enough to end the claim, [Claim.Resume]
+// continues that claim.
+//
 // With [NewFairMutex], waiters form a queue, and each waiter writes a key of its own.
 //
 // Waiting uses [client.Client.Watch]. docs/guides/coordination.md describes the behaviour in failures.

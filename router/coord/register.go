@@ -24,7 +24,7 @@ func Register(ctx context.Context, kv *client.Client, key string, value []byte, 
 	defer cancel()
 	claim := &Claim{kv: kv, key: []byte(key), options: o}
 	sent := time.Now()
-	w, err := kv.Put(writing, claim.key, value, client.TTL(o.TTL))
+	w, err := kv.Put(writing, claim.key, value, client.Lease(o.TTL))
 	if err != nil {
 		return nil, fmt.Errorf("coord: register %q: %w", key, err)
 	}
