@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/testutil/heaptest"
 	"github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -181,6 +183,19 @@ func TestASmallIndexCostsOnlyFurtherScans(t *testing.T) {
 			t.Errorf("with an index of %d keys, the file differs or has taken %d parts", indexKeys, parts)
 		}
 	}
+}
+
+func TestValuesAreNotHeldInMemory(t *testing.T) {
+	s := newScene(64, 1<<30, 2<<20, 0)
+	state := s.open(t)
+	probe := heaptest.Start(func() int64 { return 0 })
+	must(t, state.Save(io.Discard, s.revision, &Visitor{Key: func(kv *mvccpb.KeyValue) error {
+		if kv.ModRevision == s.revision {
+			probe.Sample("the last key")
+		}
+		return nil
+	}}))
+	probe.Check(t, 8<<20)
 }
 
 func TestDamagedRecordsGiveNoChecksum(t *testing.T) {

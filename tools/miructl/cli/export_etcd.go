@@ -18,8 +18,8 @@ func newExportEtcd(e *env) *cobra.Command {
 revisions, versions and leases. History and users are not copied. The file's revision is
 far above the namespace's and is compacted, so watchers list again.
 
-Stop the writers first. The file is a consistent snapshot, and is built in $TMPDIR or
-/var/tmp. "miructl import compare" checks the result.
+Stop the writers first. The file is a consistent snapshot. "miructl import compare"
+checks the result.
 
 Exit code 7: the file was written, but lacks writes that came meanwhile.`,
 		Args: cobra.NoArgs,

@@ -1,24 +1,20 @@
 package etcdmove
 
 import (
+	"bufio"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
 	"github.com/dustin/go-humanize"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/server/v3/lease/leasepb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/disk/durable"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/etcdfile"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
-	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
@@ -54,7 +50,7 @@ func (r *Export) Run(ctx context.Context) (moved Moved, err error) {
 	return moved, nil
 }
 
-func (r *Export) run(ctx context.Context, from Source) (Moved, error) {
+func (r *Export) run(ctx context.Context, from namespace) (Moved, error) {
 	if err := r.checkPath(); err != nil {
 		return Moved{}, err
 	}
@@ -65,18 +61,12 @@ func (r *Export) run(ctx context.Context, from Source) (Moved, error) {
 	}
 	defer os.Remove(file.Name())
 	defer file.Close()
-	bulk.WarnIfTempDirIsInMemory(r.Terminal.Warnf)
-	db, err := newScratch(keyBucket, leaseBucket, metaBucket)
-	if err != nil {
-		return Moved{}, err
-	}
-	defer db.close()
-	read, err := r.fill(ctx, from, db)
+	read, err := readAll(ctx, r.Terminal, savedNamespace{from, file}, func(*mvccpb.KeyValue) error { return nil })
 	if err != nil {
 		return Moved{}, err
 	}
 	moved := Moved{Summary: read.Summary, NewRevision: read.Revision + exportJump}
-	if err := r.save(ctx, db, file); err != nil {
+	if err := r.publish(file); err != nil {
 		return moved, err
 	}
 	moved.SourceChanged, moved.shortfall = checkSource(ctx, &r.Shortfalls, from, read, r.Path+" may be outdated",
@@ -91,52 +81,29 @@ func (r *Export) checkPath() error {
 	return nil
 }
 
-// fill names no storage version, so that every etcd takes the file for one that it can read.
-func (r *Export) fill(ctx context.Context, from Source, db *scratch) (*contents, error) {
-	var sub int64
-	read, err := readAll(ctx, r.Terminal, from, func(kv *mvccpb.KeyValue) error {
-		value, err := proto.Marshal(kv)
-		sub++
-		return errors.Join(err, db.put(keyBucket, changeKey(kv.ModRevision, sub), value))
-	})
-	if err != nil {
-		return nil, err
-	}
-	for id, ttl := range read.ttls {
-		value, err := proto.Marshal(&leasepb.Lease{ID: id, TTL: ttl})
-		if err := errors.Join(err, db.put(leaseBucket, binary.BigEndian.AppendUint64(nil, uint64(id)), value)); err != nil {
-			return nil, err
-		}
-	}
-	revision := read.Revision + exportJump
-	last := changeKey(revision, 0)
-	for _, compaction := range []string{scheduledCompaction, finishedCompaction} {
-		if err := db.put(metaBucket, []byte(compaction), last); err != nil {
-			return nil, err
-		}
-	}
-	// etcdutl takes the revision from the changes alone, so add the deletion of no key.
-	return read, db.put(keyBucket, append(changeKey(revision, 0), deletionMark), []byte{})
+// savedNamespace is a [Source] that writes its snapshot while it is read.
+type savedNamespace struct {
+	namespace
+
+	file *os.File
 }
 
-func (r *Export) save(ctx context.Context, db *scratch, file *os.File) error {
-	pages, err := db.pages()
-	if err != nil {
-		return err
-	}
-	if pages.Size() > etcdQuotaBytes/2 {
-		r.Terminal.Warnf("the database has %s, and etcd refuses writes above %s: start it with a higher --quota-backend-bytes",
-			humanize.IBytes(uint64(pages.Size())), humanize.IBytes(etcdQuotaBytes))
-	}
-	var done counter
-	r.Terminal.Notef("writing %s", r.Path)
-	defer r.Terminal.ShowBytes(pages.Size(), done.Load)()
-	hash := sha256.New()
-	if _, err := io.Copy(io.MultiWriter(file, hash, &done), bulk.Interruptible(ctx, pages)); err != nil {
-		return err
-	}
-	_, err = file.Write(hash.Sum(nil))
-	if err := errors.Join(err, file.Sync(), file.Close(), r.checkPath()); err != nil {
+func (n savedNamespace) read(ctx context.Context, terminal admin.Terminal, to *contents) error {
+	return n.withState(ctx, terminal, to, func(state *etcdfile.State) error {
+		if size := state.FileBytes(); size > etcdQuotaBytes/2 {
+			terminal.Warnf("the database has %s, and etcd refuses writes above %s: start it with a higher --quota-backend-bytes",
+				humanize.IBytes(uint64(size)), humanize.IBytes(etcdQuotaBytes))
+		}
+		out := bufio.NewWriterSize(n.file, 1<<20)
+		if err := state.Save(out, state.Head.Revision+exportJump, new(to.visitor())); err != nil {
+			return err
+		}
+		return out.Flush()
+	})
+}
+
+func (r *Export) publish(file *os.File) error {
+	if err := errors.Join(file.Sync(), file.Close(), r.checkPath()); err != nil {
 		return err
 	}
 	if err := os.Rename(file.Name(), r.Path); err != nil {

@@ -2,7 +2,6 @@ package etcdmove
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -15,39 +14,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/shard/etcd"
+	"github.com/miruvor/miruvor/shard/etcdfile"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 )
 
-// These are etcd's buckets, and the keys in its bucket "meta".
-const (
-	keyBucket, leaseBucket, metaBucket = "key", "lease", "meta"
-
-	scheduledCompaction, finishedCompaction = "scheduledCompactRev", "finishedCompactRev"
-	storageVersion                          = "storageVersion"
-)
+// storageVersion is a key in etcd's bucket "meta".
+const storageVersion = "storageVersion"
 
 // newestMinor is that of the newest etcd 3 whose files are known to be read correctly. Files name theirs since 3.6.
 const newestMinor = 7
-
-// The key of a change has its revision, an underscore, and its number within the revision. A deletion has a mark after that.
-const (
-	changeKeyBytes = 17
-	deletionMark   = 't'
-)
-
-func changeKey(revision, sub int64) []byte {
-	key := binary.BigEndian.AppendUint64(make([]byte, 0, changeKeyBytes+1), uint64(revision))
-	return binary.BigEndian.AppendUint64(append(key, '_'), uint64(sub))
-}
-
-func parseChangeKey(key []byte) (revision int64, deletion, ok bool) {
-	deletion = len(key) == changeKeyBytes+1 && key[changeKeyBytes] == deletionMark
-	if (len(key) != changeKeyBytes && !deletion) || key[8] != '_' {
-		return 0, false, false
-	}
-	revision = int64(binary.BigEndian.Uint64(key))
-	return revision, deletion, revision >= 0
-}
 
 // File is a snapshot from `etcdctl snapshot save` or an [Export], which may be compressed or in an archive.
 type File struct {
@@ -100,7 +75,7 @@ func guarded(read func() error) (err error) {
 }
 
 func readBuckets(ctx context.Context, tx *bolt.Tx, to *contents) error {
-	changes, leases, meta := tx.Bucket([]byte(keyBucket)), tx.Bucket([]byte(leaseBucket)), tx.Bucket([]byte(metaBucket))
+	changes, leases, meta := tx.Bucket([]byte(etcdfile.KeyBucket)), tx.Bucket([]byte(etcdfile.LeaseBucket)), tx.Bucket([]byte(etcdfile.MetaBucket))
 	if changes == nil || leases == nil || meta == nil {
 		return fileError{errors.New("is the database of another program than etcd")}
 	}
@@ -112,8 +87,8 @@ func readBuckets(ctx context.Context, tx *bolt.Tx, to *contents) error {
 	}
 	// A compaction can remove the latest change, if that is a deletion.
 	to.Revision = 1
-	for _, name := range []string{scheduledCompaction, finishedCompaction} {
-		revision, _, _ := parseChangeKey(meta.Get([]byte(name)))
+	for _, name := range []string{etcdfile.ScheduledCompaction, etcdfile.FinishedCompaction} {
+		revision, _, _ := etcdfile.ParseChangeKey(meta.Get([]byte(name)))
 		to.Revision = max(to.Revision, revision)
 	}
 	err := leases.ForEach(func(_, value []byte) error {
@@ -137,10 +112,10 @@ func readChanges(ctx context.Context, changes *bolt.Cursor, to *contents) error 
 		return err
 	}
 	defer met.close()
-	later := changeKey(etcd.MaxRevision, 0)
+	later := etcdfile.ChangeKey(etcd.MaxRevision, 0)
 	for key, value := changes.Last(); key != nil && ctx.Err() == nil; key, value = changes.Prev() {
 		to.seen.Add(1)
-		revision, deletion, ok := parseChangeKey(key)
+		revision, deletion, ok := etcdfile.ParseChangeKey(key)
 		kv := &mvccpb.KeyValue{}
 		if !ok || string(key) >= string(later) || proto.Unmarshal(value, kv) != nil {
 			return inconsistent(fmt.Sprintf("the change %.32x", key))

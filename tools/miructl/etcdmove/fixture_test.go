@@ -28,6 +28,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/etcd"
+	"github.com/miruvor/miruvor/shard/etcdfile"
 	"github.com/miruvor/miruvor/shard/write"
 	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -153,7 +154,7 @@ func (c cluster) send(command etcd.Command) etcd.Outcome {
 }
 
 func (c cluster) head() etcd.Head {
-	return must[etcd.Head](c.t)(newNamespace(c.Admin, c.Client, "k8s").head(c.t.Context(), nil))
+	return must[etcd.Head](c.t)(newNamespace(c.Admin, c.Client, "k8s").head(c.t.Context()))
 }
 
 func fileOf(t *testing.T, data []byte) File {
@@ -186,14 +187,14 @@ func built(t *testing.T, fill func(put func(bucket string, key, value []byte))) 
 // snapshotOf has the keys, which must be in the order of their revisions, and leases with their TTLs.
 func snapshotOf(t *testing.T, ttls map[int64]int64, kvs ...*mvccpb.KeyValue) []byte {
 	return built(t, func(put func(string, []byte, []byte)) {
-		put(metaBucket, []byte(storageVersion), []byte("3.6.0"))
-		put(keyBucket, changeKey(1, 0), nil) // as after --bump-revision
-		put(leaseBucket, []byte{0}, nil)
+		put(etcdfile.MetaBucket, []byte(storageVersion), []byte("3.6.0"))
+		put(etcdfile.KeyBucket, etcdfile.ChangeKey(1, 0), nil) // as after --bump-revision
+		put(etcdfile.LeaseBucket, []byte{0}, nil)
 		for id, ttl := range ttls {
-			put(leaseBucket, fmt.Append(nil, id), must[[]byte](t)(proto.Marshal(&leasepb.Lease{ID: id, TTL: ttl})))
+			put(etcdfile.LeaseBucket, fmt.Append(nil, id), must[[]byte](t)(proto.Marshal(&leasepb.Lease{ID: id, TTL: ttl})))
 		}
 		for i, kv := range kvs {
-			put(keyBucket, changeKey(kv.ModRevision, int64(i)), must[[]byte](t)(proto.Marshal(kv)))
+			put(etcdfile.KeyBucket, etcdfile.ChangeKey(kv.ModRevision, int64(i)), must[[]byte](t)(proto.Marshal(kv)))
 		}
 	})
 }

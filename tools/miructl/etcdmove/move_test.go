@@ -23,6 +23,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/etcd"
+	"github.com/miruvor/miruvor/shard/etcdfile"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -84,9 +85,9 @@ func TestAnEtcdMovesInAndOutUnchanged(t *testing.T) {
 func TestTheRevisionOfACompactedDeletionIsNotForgotten(t *testing.T) {
 	const revision = 1 << 55 // far beyond the clock
 	snapshot := built(t, func(put func(string, []byte, []byte)) {
-		put(metaBucket, []byte(scheduledCompaction), changeKey(revision, 0))
-		put(keyBucket, changeKey(1, 0), nil)
-		put(leaseBucket, []byte{0}, nil)
+		put(etcdfile.MetaBucket, []byte(etcdfile.ScheduledCompaction), etcdfile.ChangeKey(revision, 0))
+		put(etcdfile.KeyBucket, etcdfile.ChangeKey(1, 0), nil)
+		put(etcdfile.LeaseBucket, []byte{0}, nil)
 	})
 	c := newCluster(t)
 	first := c.load(pipeOf(snapshot))
@@ -164,7 +165,8 @@ func (s onStep) BeginStep(string, int64, func() int64) func() {
 func TestAnExportIsSyncedBeforeItGetsItsName(t *testing.T) {
 	fsynctest.Run(t, func(disk *fsynctest.Disk) {
 		r := Export{Terminal: &admintest.Terminal{}, Path: disk.Path("snapshot")}
-		must[Moved](t)(r.run(t.Context(), pipeOf(snapshotOf(t, nil, key("a", 5, 0)))))
+		c := newCluster(t)
+		must[Moved](t)(r.run(t.Context(), newNamespace(c.Admin, c.Client, "k8s")))
 		disk.WantSyncs("snapshot.*.part")
 		disk.WantDurable("snapshot")
 	})

@@ -1,22 +1,23 @@
 package etcdmove
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/etcd"
+	"github.com/miruvor/miruvor/shard/etcdfile"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
+
+// maxIndexKeys bounds the memory with which a namespace is read to 64 MiB.
+const maxIndexKeys = 64 << 20 / etcdfile.IndexedKeyBytes
 
 // namespace is an etcd of the cluster. As a [Source], it is read from a cut, because its leases have no revisions and its
 // history may be trimmed meanwhile. Its keys then come in the order of their revisions.
@@ -61,12 +62,11 @@ func (n namespace) serving(ctx context.Context) (etcd.Head, error) {
 	if _, err := n.kv.SetEtcd(ctx, &kvpb.SetEtcdRequest{Namespace: n.name}); err != nil {
 		return etcd.Head{}, err
 	}
-	return n.head(ctx, nil)
+	return n.head(ctx)
 }
 
-// head reads from a cut, or from the live records if that is nil.
-func (n namespace) head(ctx context.Context, cut []byte) (etcd.Head, error) {
-	for record, err := range n.kv.Scan(ctx, client.Range{Prefix: n.keys.Head(), Cut: cut, Loose: cut == nil}) {
+func (n namespace) head(ctx context.Context) (etcd.Head, error) {
+	for record, err := range n.kv.Scan(ctx, client.Range{Prefix: n.keys.Head(), Loose: true}) {
 		if err != nil {
 			return etcd.Head{}, err
 		}
@@ -76,6 +76,11 @@ func (n namespace) head(ctx context.Context, cut []byte) (etcd.Head, error) {
 }
 
 func (n namespace) read(ctx context.Context, terminal admin.Terminal, to *contents) error {
+	return n.withState(ctx, terminal, to, func(state *etcdfile.State) error { return state.Visit(to.visitor()) })
+}
+
+// withState runs a function on the etcd's present state. It sets the revision and the progress of the contents.
+func (n namespace) withState(ctx context.Context, terminal admin.Terminal, to *contents, use func(*etcdfile.State) error) error {
 	before, err := n.serving(ctx)
 	if err != nil {
 		return err
@@ -94,22 +99,8 @@ func (n namespace) read(ctx context.Context, terminal admin.Terminal, to *conten
 		return fmt.Errorf("namespace %s was restored or recovered just now: try again", n.name)
 	}
 	defer terminal.BeginStep("reading a consistent snapshot of namespace "+n.name, -1, to.seen.Load)()
-	err = n.readCut(ctx, cut.Token, to)
-	if errors.Is(err, etcd.ErrDamaged) {
-		return fmt.Errorf("namespace %s: %w", n.name, err)
-	}
-	return err
-}
-
-// readCut takes the changes that the entries point to, since those are what routers serve.
-func (n namespace) readCut(ctx context.Context, cut []byte, to *contents) error {
-	head, err := n.head(ctx, cut)
-	if err != nil {
-		return err
-	}
-	to.Revision = head.Revision
-	scan := func(start, end []byte, visit func(key, value []byte) error) error {
-		for record, err := range n.kv.Scan(ctx, client.Range{Start: start, End: end, Cut: cut}) {
+	state, err := etcdfile.Open(n.keys, func(start, end []byte, visit func(key, value []byte) error) error {
+		for record, err := range n.kv.Scan(ctx, client.Range{Start: start, End: end, Cut: cut.Token}) {
 			if err == nil {
 				to.seen.Add(1)
 				err = visit(record.Key, record.Value)
@@ -119,43 +110,13 @@ func (n namespace) readCut(ctx context.Context, cut []byte, to *contents) error 
 			}
 		}
 		return nil
-	}
-	start, end := n.keys.Leases()
-	err = scan(start, end, func(key, value []byte) error {
-		id, _ := n.keys.LeaseOf(key)
-		lease, err := etcd.DecodeLease(value)
-		to.addLease(id, lease.TTL)
-		return err
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		to.Revision, state.IndexKeys = state.Head.Revision, maxIndexKeys
+		err = use(state)
 	}
-	entries, err := newScratch(indexBucket)
-	if err != nil {
-		return err
-	}
-	defer entries.close()
-	var existing int64
-	start, end = n.keys.Entries(allKeys())
-	err = scan(start, end, func(key, value []byte) error {
-		if entry, err := etcd.DecodeEntry(value); err != nil || !entry.Exists() {
-			return err
-		}
-		existing++
-		return entries.put(indexBucket, n.keys.KeyOfEntry(key), value)
-	})
-	if err != nil {
-		return err
-	}
-	err = scan(n.keys.Change(etcd.Position{}), n.keys.Head(), func(_, value []byte) error {
-		c, err := etcd.DecodeChange(value)
-		if err != nil || !bytes.Equal(entries.bucket(indexBucket).Get(c.Key), c.Entry.Encode()) {
-			return err
-		}
-		return to.addKey(&mvccpb.KeyValue{Key: c.Key, Value: c.Value, CreateRevision: c.Create, ModRevision: c.At.Revision, Version: c.Version, Lease: c.Lease})
-	})
-	if err == nil && to.Keys != existing {
-		return fmt.Errorf("it has %d keys, but values for %d: %w", existing, to.Keys, etcd.ErrDamaged)
+	if errors.Is(err, etcd.ErrDamaged) {
+		return fmt.Errorf("namespace %s: %w", n.name, err)
 	}
 	return err
 }
@@ -163,7 +124,7 @@ func (n namespace) readCut(ctx context.Context, cut []byte, to *contents) error 
 func allKeys() etcd.Span { return etcd.Span{Key: []byte{0}, End: []byte{0}} }
 
 func (n namespace) changed(ctx context.Context, read *contents) (bool, error) {
-	if head, err := n.head(ctx, nil); err != nil || head.Revision == read.Revision {
+	if head, err := n.head(ctx); err != nil || head.Revision == read.Revision {
 		return false, err
 	}
 	now := importer.KeysByLease{}

@@ -3,7 +3,6 @@ package etcdmove
 import (
 	"crypto/sha256"
 	"fmt"
-	"io"
 	"os"
 
 	bolt "go.etcd.io/bbolt"
@@ -18,7 +17,7 @@ const (
 	maxDirtyBytes = 32 << 20
 )
 
-// scratch is a temporary bbolt database. It serves as a map that need not fit into memory, and as an export's file.
+// scratch is a temporary bbolt database. It serves as a map that need not fit into memory.
 type scratch struct {
 	file *bulk.Spool
 	db   *bolt.DB
@@ -69,11 +68,7 @@ func (s *scratch) bucket(name string) *bolt.Bucket { return s.tx.Bucket([]byte(n
 
 // put keeps the value.
 func (s *scratch) put(bucket string, key, value []byte) error {
-	b := s.bucket(bucket)
-	if bucket == keyBucket { // An export only appends there.
-		b.FillPercent = 1
-	}
-	if err := b.Put(key, value); err != nil {
+	if err := s.bucket(bucket).Put(key, value); err != nil {
 		return temporaryError(err)
 	}
 	s.dirty += pageBytes + 4*len(key) + len(value) // A page holds up to four keys, however long they are.
@@ -89,16 +84,6 @@ func (s *scratch) commit() (err error) {
 	}
 	s.dirty = 0
 	return temporaryError(err)
-}
-
-// pages returns the database as a file. Nothing may be written afterwards.
-func (s *scratch) pages() (*io.SectionReader, error) {
-	if err := s.commit(); err != nil {
-		return nil, err
-	}
-	size := s.tx.Size()
-	// The last pages may be free, and were then never written.
-	return io.NewSectionReader(s.file, 0, size), temporaryError(s.file.File().Truncate(size))
 }
 
 // indexBucket is the bucket of a [scratch] that serves as a map. Its keys come from [indexKey].

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/miruvor/miruvor/shard/etcd"
+	"github.com/miruvor/miruvor/shard/etcdfile"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -57,6 +58,13 @@ func readAll(ctx context.Context, terminal admin.Terminal, from Source, visit fu
 	}
 	c.Leases = len(c.ttls)
 	return c, err
+}
+
+func (c *contents) visitor() etcdfile.Visitor {
+	return etcdfile.Visitor{Key: c.addKey, Lease: func(id, ttl int64) error {
+		c.addLease(id, ttl)
+		return nil
+	}}
 }
 
 func (c *contents) addLease(id, ttl int64) {

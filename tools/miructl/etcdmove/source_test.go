@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -13,7 +12,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/testutil/heaptest"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
-	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
 )
 
 func TestMembersNeedAUserThatReadsAllKeys(t *testing.T) {
@@ -73,11 +71,10 @@ func (s large) read(_ context.Context, _ admin.Terminal, to *contents) error {
 
 func TestValuesAreNotHeldInMemory(t *testing.T) {
 	c, ctx, ok := newCluster(t), t.Context(), must[any](t)
-	in, out := c.newImport(), Export{Terminal: &admintest.Terminal{}, Path: filepath.Join(t.TempDir(), "snapshot")}
+	in := c.newImport()
 	in.DryRun = true
 	for _, read := range []func(Source){
 		func(s Source) { ok(in.Run(ctx, s)) },
-		func(s Source) { ok(out.run(ctx, s)) },
 		func(s Source) { c.compare(s) },
 	} {
 		probe := heaptest.Start(func() int64 { return 0 })
