@@ -20,6 +20,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	experimental "google.golang.org/grpc/experimental/credentials"
 )
 
 // Files holds the paths of a process's PEM files, and says which peers are accepted. If no path is set, connections
@@ -60,7 +61,8 @@ func serverCredentials(config *tls.Config, err error) (credentials.TransportCred
 	case config == nil:
 		return insecure.NewCredentials(), nil
 	}
-	return credentials.NewTLS(config), nil
+	// gRPC's usual credentials refuse a client that offers no protocol, as tunnels and some load balancers do.
+	return experimental.NewTLSWithALPNDisabled(config), nil
 }
 
 // ServerConfig returns the TLS settings for a port that serves clients, with the given ALPN protocols. It returns nil
