@@ -128,6 +128,13 @@ func (c *call) chargeAs(trust Trust) error {
 			return err
 		}
 	}
+	c.selectBudgets(trust)
+	// headerGrowth is the factor by which compressed HTTP/2 headers are assumed to grow when they are decoded.
+	const headerGrowth = 2
+	return c.chargeOwn(max(CallBytes, headerGrowth*c.stream.HeaderWireLength()))
+}
+
+func (c *call) selectBudgets(trust Trust) {
 	c.trust, c.received = trust, 0
 	to := c.gate.budgetsOf(trust)
 	own, messages := charge{budget: &to.calls}, charge{budget: &to.messages}
@@ -142,9 +149,10 @@ func (c *call) chargeAs(trust Trust) error {
 	c.own.release()
 	c.own, c.messages = own, messages
 	c.mu.Unlock()
-	// headerGrowth is the factor by which compressed HTTP/2 headers are assumed to grow when they are decoded.
-	const headerGrowth = 2
-	if !c.acquire(&c.own, max(CallBytes, headerGrowth*c.stream.HeaderWireLength()), c.lasting) {
+}
+
+func (c *call) chargeOwn(bytes int) error {
+	if !c.acquire(&c.own, bytes, c.lasting) {
 		return c.busy("too many gRPC calls are open")
 	}
 	return nil

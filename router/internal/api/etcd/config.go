@@ -105,6 +105,20 @@ const (
 	paceBytes, paceInterval = 256 << 10, 3 * time.Second
 )
 
+// The limits of HTTP/2 outside gRPC's own server (listener_opening.go, listener_http.go).
+const (
+	// maxOpeningBytes has room for the headers of a client's first requests, and the 64 KiB of data that it may send unasked.
+	maxOpeningBytes = 128 << 10
+	// maxFrameBytes is HTTP/2's default. A connection keeps a buffer for its largest frame.
+	maxFrameBytes = 16 << 10
+	// The windows bound what a client has sent and no handler has read. A few waiting calls do not fill that of a connection.
+	streamWindowBytes, connectionWindowBytes = 128 << 10, 2 << 20
+	// http2CallBytes estimates the goroutines and buffers that net/http and gRPC's adapter have for one request.
+	http2CallBytes = 48 << 10
+	// maxRefusals bounds the refusals that wait for their clients. Further requests are reset without a reason.
+	maxRefusals = 256
+)
+
 // The limits of one tenant (space_shares.go).
 const (
 	// An etcd has at most 1/inflightPart of Config.MaxInflight under way. Each inflightBytes count as a further request.

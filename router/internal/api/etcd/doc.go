@@ -12,6 +12,8 @@
 //	when streams and waiting calls end                server_lasting.go
 //	a method, its JSON path, or its refusal           listener_methods.go
 //	the port and TLS; gRPC's limits                   listener.go; listener_grpc.go
+//	which server gets a connection                    listener_opening.go
+//	HTTP's limits; gRPC through a proxy               listener_http.go
 //	when a client that does not read is closed        listener_pace.go
 //	JSON and the pages for probes; its streams        gateway.go; gateway_exchange.go
 //	Status, members, alarms; Lock and Election        status.go; lock.go, lock_observe.go

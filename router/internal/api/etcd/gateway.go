@@ -4,14 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
-	"net"
 	"net/http"
 	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -33,7 +30,7 @@ type gateway struct {
 	bodies  *budget.Budget
 }
 
-func (s *Server) newHTTP(methods []method, meter *meter) *http.Server {
+func (s *Server) newGateway(methods []method, meter *meter) *gateway {
 	g := &gateway{
 		Server: s, meter: meter, methods: map[string]method{}, origin: http.NewCrossOriginProtection(),
 		bodies: &budget.Budget{Max: s.config.MaxReceivingBytes},
@@ -45,29 +42,19 @@ func (s *Server) newHTTP(methods []method, meter *meter) *http.Server {
 			g.methods["/v3/"+path], g.methods["/v3beta/"+path], g.methods["/v3alpha/"+path] = m, m, m
 		}
 	}
-	return &http.Server{
-		Handler: g, ReadHeaderTimeout: handshakeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
-		// These bound what net/http reads and writes by itself. An exchange sets its own deadlines.
-		ReadTimeout: partTimeout, WriteTimeout: partTimeout,
-		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
-			return peer.NewContext(ctx, &peer.Peer{Addr: conn.RemoteAddr(), LocalAddr: conn.LocalAddr()})
-		},
-		ErrorLog: slog.NewLogLogger(s.config.Log.Handler(), slog.LevelDebug),
-	}
+	return g
 }
 
+// ServeHTTP answers a request that has the context from accept.
 func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("X-Content-Type-Options", "nosniff")
-	w.Header().Set("Cache-Control", "no-store")
-	ctx, err := g.accept(r)
-	if err != nil {
-		w.Header().Set("Connection", "close")
-		writeError(w, err)
-		return
-	}
+	setHeaders(w)
+	ctx := r.Context()
 	m, found := g.methods[r.URL.Path]
 	switch {
+	case r.Method == http.MethodOptions: // HAProxy's default check. Without headers of CORS, the answer allows a browser nothing.
+		if err := g.config.Ready(); err != nil {
+			writeProbe(w, err)
+		}
 	case found && r.Method == http.MethodPost:
 		g.serve(ctx, w, r, m)
 	case found:
@@ -75,6 +62,17 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		g.servePage(ctx, w, r)
 	}
+}
+
+func (*gateway) refuse(w http.ResponseWriter, _ *http.Request, err error) {
+	setHeaders(w)
+	writeError(w, err)
+}
+
+func setHeaders(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Cache-Control", "no-store")
 }
 
 // accept refuses what another site's page has sent, and returns the context that a gRPC call would have.
@@ -96,15 +94,12 @@ func (g *gateway) accept(r *http.Request) (context.Context, error) {
 		}
 	}
 	from, _ := peer.FromContext(r.Context())
-	if r.TLS != nil {
-		from = &peer.Peer{Addr: from.Addr, LocalAddr: from.LocalAddr, AuthInfo: credentials.TLSInfo{State: *r.TLS}}
-	}
 	return g.identify(metadata.NewIncomingContext(r.Context(), headers), from, headers)
 }
 
 func (g *gateway) serve(ctx context.Context, w http.ResponseWriter, r *http.Request, m method) {
 	p := g.newPace(ctx)
-	ctx, cancel := context.WithCancel(context.WithValue(ctx, paceKey{}, p))
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	began := time.Now()
 	x := &exchange{gateway: g, ctx: ctx, end: cancel, pace: p, w: w, control: http.NewResponseController(w)}
@@ -138,7 +133,7 @@ func (g *gateway) serve(ctx context.Context, w http.ResponseWriter, r *http.Requ
 
 // bodyLimit refuses a call that needs a login, unless the client has valid credentials.
 func (g *gateway) bodyLimit(ctx context.Context, m method) (int, error) {
-	if m.name == "Authenticate" || m.name == "MemberList" {
+	if m.name == "Authenticate" || m.name == "AuthStatus" || m.name == "MemberList" {
 		return maxLoginBytes, nil
 	}
 	return 2 * (g.config.MaxRequestBytes + messageSlackBytes), g.refuseUnknown(ctx, m)

@@ -55,6 +55,7 @@ func (x *exchange) readBody(r *http.Request, limit int) error {
 	var body bytes.Buffer
 	for size, more := 0, r.Body != http.NoBody; more; {
 		_ = x.control.SetReadDeadline(time.Now().Add(partTimeout)) // fails only if the connection is closed
+		x.extendDeadline()
 		n, err := io.CopyN(&body, r.Body, int64(min(partBytes, limit+1)))
 		if err != nil && !errors.Is(err, io.EOF) {
 			return status.Errorf(codes.InvalidArgument, "miruvor: the request did not arrive whole: %v", err)
@@ -74,6 +75,7 @@ func (x *exchange) readBody(r *http.Request, limit int) error {
 	}
 	// From here on net/http reads only to notice that the client has left, and a deadline would cancel the call.
 	_ = x.control.SetReadDeadline(time.Time{})
+	x.liftDeadline()
 	x.requests = json.NewDecoder(&body)
 	return nil
 }
@@ -140,6 +142,7 @@ func (x *exchange) SendMsg(response any) error {
 		x.watches--
 		x.endAfterLastWatch()
 	}
+	defer x.liftDeadline()
 	return x.control.Flush()
 }
 
@@ -169,9 +172,6 @@ func (x *exchange) send(before string, response any, after string, mayRefuse boo
 		x.pace.hold(cost)
 		defer x.pace.release(cost)
 	}
-	if conn := x.pace.conn; conn != nil {
-		conn.writer.Store(x.pace)
-	}
 	text, err := protojson.MarshalOptions{UseProtoNames: true}.MarshalAppend([]byte(before), response.(proto.Message))
 	if err != nil {
 		return err
@@ -183,6 +183,9 @@ func (x *exchange) send(before string, response any, after string, mayRefuse boo
 }
 
 func (x *exchange) extendDeadline() { _ = x.control.SetWriteDeadline(time.Now().Add(partTimeout)) }
+
+// liftDeadline lets a call wait. In HTTP/2, the deadline of writes ends a stream even while nothing is being written.
+func (x *exchange) liftDeadline() { _ = x.control.SetWriteDeadline(time.Time{}) }
 
 // outcome closes a stream whose handler has returned, and returns the error that the client must get.
 func (x *exchange) outcome(err error) error {

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/router"
 )
 
@@ -25,7 +24,7 @@ func (p *port) request(method, path, body string, headers ...string) *http.Respo
 		r.Host = host
 	}
 	r.Close = true
-	response, err := nettest.HTTPClient().Do(r)
+	response, err := p.web.Do(r)
 	p.must(err)
 	p.t.Cleanup(func() { response.Body.Close() })
 	return response

@@ -11,14 +11,15 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/miruvor/miruvor/internal/net/listen"
 )
 
-// Listener serves gRPC and JSON on one port. It looks at the beginning of each connection, and then gives it to gRPC's
-// own server or to net/http's, because gRPC within net/http costs more and lacks keepalives.
+// Listener serves gRPC and JSON on one port. It reads the opening of each connection, and then gives it to gRPC's own
+// server or to net/http's (see [begunConn]).
 type Listener struct {
 	server     *Server
 	port       *listen.Limited
@@ -26,6 +27,7 @@ type Listener struct {
 	encryption *tls.Config // nil for plain connections
 	grpc       *grpc.Server
 	http       *http.Server
+	relayed    *grpc.Server // serves the calls of gRPC that reach net/http
 	health     *health.Server
 	// toGRPC and toHTTP are the listeners of the two servers.
 	toGRPC, toHTTP *handover
@@ -37,8 +39,7 @@ type Listener struct {
 
 // Listen opens the port. Nothing is answered before Serve.
 func Listen(c Config) (*Listener, error) {
-	// A client that offers both is not one of gRPC, so HTTP/2 can stand for gRPC.
-	encryption, err := c.TLS.ServerConfig("http/1.1", "h2")
+	encryption, err := c.TLS.ServerConfig("h2", "http/1.1")
 	if err != nil {
 		return nil, err
 	}
@@ -56,8 +57,10 @@ func Listen(c Config) (*Listener, error) {
 	l.SetReady(s.config.Ready() == nil)
 	meter := newMeter(s.config.Metrics, port)
 	methods := s.methods()
-	l.grpc = s.newGRPC(methods, meter, l.health)
-	l.http = s.newHTTP(methods, meter)
+	gate := s.newGate(methods)
+	l.grpc = s.newGRPC(methods, meter, l.health, gate, s.connectionOptions()...)
+	l.relayed = s.newGRPC(methods, meter, l.health, gate, grpc.InTapHandle(acceptRelayed))
+	l.http = s.newHTTP(methods, s.newGateway(methods, meter), l.relayed, gate)
 	return l, nil
 }
 
@@ -109,8 +112,9 @@ func (l *Listener) route(conn *clientConn) {
 	}
 }
 
-// begin finds the server for a connection. HTTP/2 begins with "PRI", which is no method of HTTP/1.
+// begin finds the server for a connection.
 func (l *Listener) begin(conn *clientConn) (net.Conn, *handover, error) {
+	begun := &begunConn{Conn: conn}
 	if l.encryption != nil {
 		secured := tls.Server(conn, l.encryption)
 		if err := secured.Handshake(); err != nil {
@@ -121,15 +125,11 @@ func (l *Listener) begin(conn *clientConn) (net.Conn, *handover, error) {
 			return nil, nil, err
 		}
 		conn.closeAtExpiry(secured.ConnectionState())
-		if secured.ConnectionState().NegotiatedProtocol == "h2" {
-			return secured, l.toGRPC, nil
-		}
-		return secured, l.toHTTP, nil
+		begun.Conn, begun.auth = secured, credentials.TLSInfo{State: secured.ConnectionState()}
 	}
-	begun := &begunConn{conn, make([]byte, len("PRI"))}
-	_, err := io.ReadFull(conn, begun.first)
-	if string(begun.first) == "PRI" {
-		return begun, l.toGRPC, err
+	library, err := begun.readOpening()
+	if library {
+		return begun, l.toGRPC, nil
 	}
 	return begun, l.toHTTP, err
 }
@@ -144,6 +144,7 @@ func (l *Listener) Drain(ctx context.Context) {
 		if l.http.Shutdown(ctx) != nil {
 			_ = l.http.Close()
 		}
+		l.relayed.GracefulStop() // Any earlier, it would end its running calls.
 	})
 	cut := context.AfterFunc(ctx, l.grpc.Stop)
 	l.grpc.GracefulStop()
@@ -156,25 +157,6 @@ func (l *Listener) Close() {
 	l.close()
 	_ = errors.Join(l.port.Close(), l.toGRPC.Close(), l.toHTTP.Close())
 }
-
-// begunConn is a connection whose first bytes have been read, and are read again.
-type begunConn struct {
-	net.Conn
-
-	first []byte
-}
-
-func (c *begunConn) Read(to []byte) (int, error) {
-	if len(c.first) == 0 {
-		return c.Conn.Read(to)
-	}
-	n := copy(to, c.first)
-	c.first = c.first[n:]
-	return n, nil
-}
-
-// CloseWrite lets net/http deliver a refusal to a client that is still sending.
-func (c *begunConn) CloseWrite() error { return closeWrite(c.Conn) }
 
 func closeWrite(conn net.Conn) error {
 	if half, ok := conn.(interface{ CloseWrite() error }); ok {

@@ -2,9 +2,9 @@ package etcd
 
 import (
 	"context"
-	"crypto/tls"
 	"math"
 	"net"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -24,10 +24,10 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-func (s *Server) newGRPC(methods []method, meter *meter, health healthpb.HealthServer) *grpc.Server {
+func (s *Server) newGate(methods []method) *untrusted.Gate {
 	needsLogin := map[string]method{}
 	for _, m := range methods {
-		if m.name != "Authenticate" {
+		if m.name != "Authenticate" && m.name != "AuthStatus" {
 			needsLogin["/"+m.service+"/"+m.name] = m
 		}
 	}
@@ -52,17 +52,27 @@ func (s *Server) newGRPC(methods []method, meter *meter, health healthpb.HealthS
 	})
 	gate.Join(untrusted.User, s.config.Memory.EtcdCalls, s.config.Memory.EtcdMessages)
 	gate.Join(untrusted.Unknown, s.config.Memory.EtcdLoginCalls, s.config.Memory.EtcdLoginMessages)
+	return gate
+}
+
+// connectionOptions are those of the server that owns its connections.
+func (s *Server) connectionOptions() []grpc.ServerOption {
 	readBuffer := plainReadBytes
 	if s.config.TLS.Enabled() {
 		readBuffer = 0 // TLS buffers a whole record.
 	}
-	// The common options let a client ping every 5 s, as etcd does. A response has no limit, because a Range has no pages.
-	server := grpc.NewServer(append(callstream.ServerOptions(),
-		grpc.MaxSendMsgSize(math.MaxInt32), grpc.Creds(afterHandshake{insecure.NewCredentials()}), grpc.ConnectionTimeout(handshakeTimeout),
+	return []grpc.ServerOption{
+		grpc.Creds(afterHandshake{insecure.NewCredentials()}), grpc.ConnectionTimeout(handshakeTimeout), grpc.InTapHandle(s.acceptCall),
 		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(callWorkers), grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),
-		grpc.ForceServerCodecV2(pacedCodec{vtcodec.New()}), grpc.InTapHandle(s.acceptCall), grpc.StreamInterceptor(gate.InterceptStream),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}), grpc.ReadBufferSize(readBuffer),
-	)...)
+	}
+}
+
+func (s *Server) newGRPC(methods []method, meter *meter, health healthpb.HealthServer, gate *untrusted.Gate, options ...grpc.ServerOption) *grpc.Server {
+	// The common options let a client ping every 5 s, as etcd does. A response has no limit, because a Range has no pages.
+	server := grpc.NewServer(slices.Concat(callstream.ServerOptions(), options, []grpc.ServerOption{
+		grpc.MaxSendMsgSize(math.MaxInt32), grpc.ForceServerCodecV2(pacedCodec{vtcodec.New()}), grpc.StreamInterceptor(gate.InterceptStream),
+	})...)
 	services := map[string]*grpc.ServiceDesc{}
 	for _, m := range methods {
 		if services[m.service] == nil {
@@ -187,8 +197,8 @@ type afterHandshake struct {
 }
 
 func (a afterHandshake) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if secured, ok := conn.(*tls.Conn); ok {
-		return conn, credentials.TLSInfo{State: secured.ConnectionState()}, nil
+	if auth := conn.(*begunConn).auth; auth != nil {
+		return conn, auth, nil
 	}
 	return a.TransportCredentials.ServerHandshake(conn)
 }

@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"io"
 	"net"
 	"runtime"
 	"slices"
@@ -19,7 +20,8 @@ import (
 
 // pace follows a call's client while responses hold memory for it. If the client takes less than paceBytes in a
 // paceInterval while others need that memory, its connection is closed, unless its tenant holds little. Ending only the call
-// would free nothing, because gRPC sends the status after the queued responses.
+// would free nothing, because gRPC sends the status after the queued responses. net/http can reset one stream of
+// HTTP/2, so that is tried first, and spares the other clients of a proxy.
 type pace struct {
 	server *Server
 	shares *shares
@@ -27,6 +29,7 @@ type pace struct {
 
 	mu        sync.Mutex
 	conn      *clientConn // nil if it was closed before the call began
+	reset     func()      // resets the call's stream; nil unless that is possible
 	timer     *time.Timer
 	responses int
 	bytes     int   // of Config.UnreadResponses
@@ -35,7 +38,11 @@ type pace struct {
 
 type paceKey struct{}
 
+// newPace returns the pace that [httpHandler] has given to a call, or else a new one.
 func (s *Server) newPace(ctx context.Context) *pace {
+	if p, ok := ctx.Value(paceKey{}).(*pace); ok {
+		return p
+	}
 	p := &pace{server: s, shares: s.sharesOf(ctx)}
 	if from, ok := peer.FromContext(ctx); ok {
 		conn, _ := s.conns.Load(from.Addr)
@@ -52,6 +59,24 @@ func awaitClient(ctx context.Context) (done func()) {
 	}
 	p.hold(0)
 	return func() { p.release(0) }
+}
+
+func (p *pace) setReset(reset func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.reset = reset
+}
+
+// write counts each part of a response as the client takes it.
+func (p *pace) write(to io.Writer, data []byte) (written int, _ error) {
+	for part := range slices.Chunk(data, partBytes) {
+		n, err := to.Write(part)
+		p.taken.Add(int64(n))
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 // hold takes over the acquired bytes of a response.
@@ -106,14 +131,23 @@ func (p *pace) check() {
 	case p.responses == 0:
 	case p.closed(): // gRPC does not free the buffers of a closed connection.
 		p.free(p.bytes)
-	case needed && p.taken.Load() < paceBytes && !p.server.spaces.holdsLittle(p.shares, 0):
-		p.server.config.Log.Warn("closing a connection to etcd's API, because its client does not read responses whose memory others need",
-			"client", p.conn.RemoteAddr().String(), "bytes", p.bytes)
+	case !needed || p.taken.Load() >= paceBytes || p.server.spaces.holdsLittle(p.shares, 0):
+		p.beginInterval()
+	case p.reset != nil:
+		p.warn("ending a call of etcd's API")
+		p.reset()
+		p.reset = nil
+		p.beginInterval() // The reset cannot be written if the whole connection has stalled.
+	default:
+		p.warn("closing a connection to etcd's API")
 		_ = p.conn.Close()
 		p.free(p.bytes)
-	default:
-		p.beginInterval()
 	}
+}
+
+func (p *pace) warn(action string) {
+	p.server.config.Log.Warn(action+", because its client does not read responses whose memory others need",
+		"client", p.conn.RemoteAddr().String(), "bytes", p.bytes)
 }
 
 // noRoom refuses a response for lack of memory, which also tells each [pace] that memory is needed.
@@ -128,7 +162,7 @@ type clientConn struct {
 
 	server *Server
 	closed atomic.Bool
-	// writer is the pace of the latest JSON call. HTTP/1 has one at a time.
+	// writer is the pace of the latest call over HTTP/1, which has one at a time.
 	writer atomic.Pointer[pace]
 	expiry atomic.Pointer[time.Timer] // set by closeAtExpiry
 }
@@ -139,19 +173,11 @@ func (s *Server) register(conn net.Conn) *clientConn {
 	return c
 }
 
-func (c *clientConn) Write(data []byte) (written int, _ error) {
-	p := c.writer.Load()
-	if p == nil {
-		return c.Conn.Write(data)
+func (c *clientConn) Write(data []byte) (int, error) {
+	if p := c.writer.Load(); p != nil {
+		return p.write(c.Conn, data)
 	}
-	for part := range slices.Chunk(data, partBytes) {
-		n, err := c.Conn.Write(part)
-		p.taken.Add(int64(n))
-		if written += n; err != nil {
-			return written, err
-		}
-	}
-	return written, nil
+	return c.Conn.Write(data)
 }
 
 func (c *clientConn) Close() error {

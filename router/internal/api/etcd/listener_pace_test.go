@@ -33,8 +33,8 @@ func (p *port) fill(keys string) {
 }
 
 func TestStalledWatchersHoldUpNoOther(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		p := openPort(t, router.Config{MaxHeldBytes: 16 << 20})
+	forEachPath(t, func(t *testing.T, choose func(*port) *port) {
+		p := choose(openPort(t, router.Config{MaxHeldBytes: 16 << 20}))
 		alone := p.watch(p.dialNarrow(), "a")
 		p.fill("a")
 		time.Sleep(time.Minute) // in virtual time
@@ -66,8 +66,8 @@ func TestAnUnreadReplyYieldsToARangeThatNeedsItsMemory(t *testing.T) {
 		"JSON": func(p *port) { p.request(http.MethodPost, "/v3/kv/range", `{"key":"YQ==","range_end":"ZA=="}`) }, //nolint:bodyclose // request closes it.
 	} {
 		t.Run(name, func(t *testing.T) {
-			waittest.InVirtualTime(t, func(t *testing.T) {
-				p := openPort(t, router.Config{MaxHeldBytes: 16 << 20})
+			forEachPath(t, func(t *testing.T, choose func(*port) *port) {
+				p := choose(openPort(t, router.Config{MaxHeldBytes: 16 << 20}))
 				p.fill("abcdefghij")
 				stall(p)
 				time.Sleep(10 * time.Second) // in virtual time
@@ -84,8 +84,8 @@ func TestAnUnreadReplyYieldsToARangeThatNeedsItsMemory(t *testing.T) {
 }
 
 func TestSlowReadersAreServedWhileMemoryIsScarce(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		p := openPort(t, router.Config{MaxHeldBytes: 16 << 20})
+	forEachPath(t, func(t *testing.T, choose func(*port) *port) {
+		p := choose(openPort(t, router.Config{MaxHeldBytes: 16 << 20}))
 		p.fill("abcde")
 		body := p.request(http.MethodPost, "/v3/kv/range", `{"key":"YQ==","range_end":"eg=="}`).Body //nolint:bodyclose // request closes it.
 		stream := p.watch(p.dialNarrow(), "k")

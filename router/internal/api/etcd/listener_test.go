@@ -39,6 +39,8 @@ type port struct {
 	policies chan *pdpb.AccessPolicy
 	conn     *grpc.ClientConn
 	kv       pb.KVClient
+	proxied  bool // gRPC's connections look like a proxy's
+	web      *http.Client
 }
 
 func policyWith(namespaces ...*pdpb.Namespace) *pdpb.AccessPolicy {
@@ -62,7 +64,7 @@ func openPort(t *testing.T, c router.Config) *port {
 }
 
 func servePort(t *testing.T, cluster *routertest.Cluster, c router.Config) *port {
-	p := &port{Fixture: &livetest.Fixture{Cluster: cluster}, t: t}
+	p := &port{Fixture: &livetest.Fixture{Cluster: cluster}, t: t, web: nettest.HTTPClient()}
 	c.EtcdAddr, c.DefaultTimeout = "127.0.0.1:0", time.Minute
 	p.Serve(t, c)
 	waittest.Until(t, "the router is ready", func() bool { return p.Router.Ready() == nil })
@@ -74,6 +76,9 @@ func servePort(t *testing.T, cluster *routertest.Cluster, c router.Config) *port
 func (p *port) dial(files tlsconfig.Files, options ...grpc.DialOption) *grpc.ClientConn {
 	creds, err := files.Client()
 	p.must(err)
+	if p.proxied {
+		creds = asProxy{creds}
+	}
 	conn, err := grpc.NewClient("passthrough:///"+p.Router.EtcdAddr(), append(options, grpc.WithTransportCredentials(creds), dial.Func(nettest.Dial).Option())...)
 	p.must(err)
 	p.t.Cleanup(func() { conn.Close() })
@@ -176,8 +181,8 @@ func TestRequestsAndConnectionsAreBounded(t *testing.T) {
 	p.wantStatus(p.put("k", strings.Repeat("v", 1<<20)), codes.ResourceExhausted, "larger than max")
 
 	_, err := pb.NewKVClient(p.dial(tlsconfig.Files{})).Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
-	p.wantStatus(err, codes.ResourceExhausted, "1 etcd connections")
-	if code, page := p.http(http.MethodGet, "/version", ""); code != http.StatusTooManyRequests {
+	p.wantStatus(err, codes.Unavailable, "1 etcd connections")
+	if code, page := p.http(http.MethodGet, "/version", ""); code != http.StatusServiceUnavailable {
 		t.Errorf("a surplus connection got %d %s", code, page)
 	}
 	if got := p.Metric(t, `miruvor_router_etcd_calls_total{code="OK",method="Put"}`); got != 1 {

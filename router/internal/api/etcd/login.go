@@ -28,9 +28,10 @@ const loginAction = "authenticate"
 
 // identify adds the caller to the context of a gRPC or JSON call. It does not block, because credentials are checked at
 // their first use. What etcd calls a token is either a ticket from Authenticate, or a user's own token.
+// Basic credentials, which a proxy may pass on, count as on the other ports: an open cluster ignores all but a tenant's.
 func (s *Server) identify(ctx context.Context, from *peer.Peer, headers metadata.MD) (context.Context, error) {
 	if d := s.config.RefuseSurplus(from.Addr); d != nil {
-		return nil, explained(d)
+		return nil, openLater(d.Message) // so that the client goes to another router, and keeps its watches
 	}
 	var secured *tls.ConnectionState
 	if info, ok := from.AuthInfo.(credentials.TLSInfo); ok {
@@ -40,6 +41,8 @@ func (s *Server) identify(ctx context.Context, from *peer.Peer, headers metadata
 	switch token := tokenIn(headers); {
 	case access.IsToken(token):
 		caller.PresentCredentials(access.Credentials{Secret: token})
+	case isBasic(token):
+		caller.Present(secured, token)
 	case token != "":
 		caller.PresentCredentials(access.TicketCredentials(token))
 	}
@@ -61,6 +64,21 @@ func tokenIn(headers metadata.MD) string {
 		}
 	}
 	return ""
+}
+
+func isBasic(token string) bool {
+	scheme, _, found := strings.Cut(token, " ")
+	return found && strings.EqualFold(scheme, "Basic")
+}
+
+// AuthStatus needs no login, so that a client can ask whether it must log in. It has a constant revision, because a
+// change of the users outdates no ticket.
+func (s statusService) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
+	if s.isGuest(ctx) {
+		return &pb.AuthStatusResponse{Header: &pb.ResponseHeader{MemberId: s.self.id, RaftTerm: raftTerm}, Enabled: true, AuthRevision: 1}, nil
+	}
+	header, err := s.probe(ctx, "auth_status")
+	return &pb.AuthStatusResponse{Header: header, Enabled: s.config.Guard.Enabled(), AuthRevision: 1}, err
 }
 
 // Authenticate returns a ticket. It ignores the call's own token and certificate. For credentials that an open cluster
@@ -102,7 +120,7 @@ func (s *Server) enter(ctx context.Context, action string) (guard.Namespace, err
 		return namespace, nil
 	}
 	if d := calls.ClaimConnection(caller, from.Addr); d != nil {
-		return namespace, explained(d)
+		return namespace, openLater(d.Message)
 	}
 	if _, byCertificate := caller.Credentials(); byCertificate != "" {
 		caller.Audit(loginAction, &guard.Effect{Target: "namespace " + namespace.Name + ", by certificate"})

@@ -12,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/security/authority"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
-	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
@@ -53,9 +52,9 @@ func TestARevokedCertificateDoesNotReachTheDefaultEtcd(t *testing.T) {
 }
 
 func TestAConnectionEndsWithItsCertificateAndTheNextHasTheRenewedOne(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
+	forEachPath(t, func(t *testing.T, choose func(*port) *port) {
 		ca, expiry := tlstest.NewAuthority(t), time.Now().Add(time.Minute)
-		p := openWithTLS(t, ca, tenantsPolicy())
+		p := choose(openWithTLS(t, ca, tenantsPolicy()))
 		template, _ := authority.Client("shop")
 		files, err := ca.Issue("shop", template, authority.Validity{From: time.Now(), Until: expiry})
 		p.must(err)

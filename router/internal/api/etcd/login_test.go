@@ -288,7 +288,7 @@ func TestACertificateSelectsTheEtcdForGRPCAndJSON(t *testing.T) {
 func TestAGuestLearnsOnlyTheVersionAndThisRouter(t *testing.T) {
 	s := openTenants(t)
 	for path := range strings.FieldsSeq("kv/range kv/put watch lease/leases lease/keepalive lock/lock election/observe maintenance/status " +
-		"maintenance/alarm maintenance/snapshot auth/status auth/user/list") {
+		"maintenance/alarm maintenance/snapshot auth/user/list") {
 		if code, page := s.http(http.MethodPost, "/v3/"+path, ""); code != http.StatusBadRequest || !strings.Contains(page, "user name is empty") {
 			t.Errorf("%s gets %d %s", path, code, page)
 		}

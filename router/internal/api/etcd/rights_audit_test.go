@@ -54,7 +54,7 @@ func TestEveryCallOfEtcdRefusesAndAuditsAClientWithoutCredentials(t *testing.T) 
 	calls := []string{"/etcdserverpb.KV/RangeStream"}
 	for service, info := range all.GetServiceInfo() {
 		for _, m := range info.Methods {
-			if m.Name != "Authenticate" {
+			if m.Name != "Authenticate" && m.Name != "AuthStatus" {
 				calls = append(calls, "/"+service+"/"+m.Name)
 			}
 		}

@@ -160,12 +160,6 @@ func (s statusService) Defragment(ctx context.Context, _ *pb.DefragmentRequest) 
 	return &pb.DefragmentResponse{Header: header}, err
 }
 
-// AuthStatus has a constant revision, because a change of the users outdates no ticket.
-func (s statusService) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	header, err := s.probe(ctx, "auth_status")
-	return &pb.AuthStatusResponse{Header: header, Enabled: s.config.Guard.Enabled(), AuthRevision: 1}, err
-}
-
 // probe is a whole call that only reads the revision.
 func (s *Server) probe(ctx context.Context, name string) (*pb.ResponseHeader, error) {
 	ctx, sp, done, err := s.admit(ctx, call{name: name})
