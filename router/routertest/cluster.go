@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -64,7 +65,13 @@ type shard struct {
 // assigned to the stores round-robin.
 func New(t testing.TB, stores, shards int) *Cluster {
 	t.Helper()
-	return newCluster(stores, shards, func(c *Cluster, id ident.StoreID) *Store { return newStore(t, c, id) })
+	return NewWithTLS(t, stores, shards, tlsconfig.Files{})
+}
+
+// NewWithTLS is like New, for a router that has TLS.
+func NewWithTLS(t testing.TB, stores, shards int, files tlsconfig.Files) *Cluster {
+	t.Helper()
+	return newCluster(stores, shards, func(c *Cluster, id ident.StoreID) *Store { return newStore(t, c, id, files) })
 }
 
 // NewOffline is like New, but the stores do not listen on sockets. The test delivers requests by calling Answer.

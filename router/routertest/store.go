@@ -8,11 +8,11 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -25,6 +25,7 @@ type Store struct {
 
 	t        testing.TB
 	cluster  *Cluster
+	tls      tlsconfig.Files
 	labels   map[string]string // guarded by Cluster.mu
 	silent   atomic.Bool
 	mu       sync.Mutex
@@ -35,7 +36,7 @@ type Store struct {
 	streams map[*func(*kvpb.Responses) error]bool
 }
 
-func newStore(t testing.TB, c *Cluster, id ident.StoreID) *Store {
+func newStore(t testing.TB, c *Cluster, id ident.StoreID, files tlsconfig.Files) *Store {
 	t.Helper()
 	// Choose a port below the ephemeral range. Otherwise an outgoing connection could take the port while the store
 	// is down, and the store could not restart.
@@ -43,7 +44,7 @@ func newStore(t testing.TB, c *Cluster, id ident.StoreID) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Store{ID: id, t: t, cluster: c, streams: map[*func(*kvpb.Responses) error]bool{}, Addr: fmt.Sprintf("127.0.0.1:%d", ports[0])}
+	s := &Store{ID: id, t: t, cluster: c, tls: files, streams: map[*func(*kvpb.Responses) error]bool{}, Addr: fmt.Sprintf("127.0.0.1:%d", ports[0])}
 	s.Start()
 	t.Cleanup(s.Kill)
 	return s
@@ -56,9 +57,13 @@ func (s *Store) Start() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	creds, err := s.tls.Server()
+	if err != nil {
+		s.t.Fatal(err)
+	}
 	hops := hop.NewServer()
 	kvpb.RegisterShardsServer(hops, s)
-	server := grpc.NewServer(hops.WrapCredentials(insecure.NewCredentials()))
+	server := grpc.NewServer(hops.WrapCredentials(creds))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.server, s.hops, s.listener = server, hops, listener
