@@ -77,6 +77,9 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		return charged.marshal()
 	}
 	size := m.SizeVT()
+	if marked, ok := v.(*mark); ok {
+		return marshalPooled(m, size, marked.pool)
+	}
 	if mem.IsBelowBufferPoolingThreshold(size) {
 		small := make([]byte, size)
 		if err := fill(m, small); err != nil {
@@ -84,12 +87,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		}
 		return mem.BufferSlice{mem.SliceBuffer(small)}, nil
 	}
-	pooled := Buffers.Get(size)
-	if err := fill(m, (*pooled)[:size]); err != nil {
-		Buffers.Put(pooled)
-		return nil, err
-	}
-	return mem.BufferSlice{mem.NewBuffer(pooled, Buffers)}, nil
+	return marshalPooled(m, size, Buffers)
 }
 
 // fill encodes m into a buffer that the caller has sized with m.SizeVT. It fails if m no longer has that size. The
