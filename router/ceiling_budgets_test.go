@@ -30,6 +30,7 @@ var joinedBudgets = map[string]string{
 	"dispatch.bytes":     "requests",
 	"dispatch.keyWaits":  "key_waits",
 	"etcd.bodies":        "etcd_json",
+	"etcd.buffers":       "etcd_watch_buffers",
 	"etcd.count":         "etcd_watches",
 	"pubsub.queued":      "published",
 	"pubsub.subscribed":  "subscriptions",
@@ -45,6 +46,7 @@ var joinedBudgets = map[string]string{
 	"sentinel.limited":   "sentinel_connections",
 	"untrusted.calls":    "grpc_calls anonymous_calls etcd_calls etcd_login_calls",
 	"untrusted.messages": "grpc_messages anonymous_messages etcd_messages etcd_login_messages",
+	"watch.buffers":      "watch_buffers",
 	"watch.slots":        "watches",
 }
 

@@ -304,6 +304,14 @@ func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 	return plan
 }
 
+// watchBufferBytes bounds the streams, long keys and queues of watches. Without a plan, it suffices for the default MaxWatches.
+func (c Config) watchBufferBytes() int64 {
+	if c.Memory == nil {
+		return 1 << 30
+	}
+	return int64(c.Memory.WatchBuffers)
+}
+
 // openFiles returns how many files the process may open, or zero if that is unknown.
 func openFiles() int {
 	var limit syscall.Rlimit

@@ -18,7 +18,8 @@ func (r *Router) openEtcd(port calls.Port, registry *prometheus.Registry) (front
 	c := etcd.Config{
 		Port: port, Cluster: etcd.Dispatched{Snapshots: r.kv, Calls: port.Calls},
 		MaxTxnOps: r.config.EtcdMaxTxnOps, MaxRequestBytes: r.config.EtcdMaxRequestBytes, ProgressInterval: r.config.EtcdProgressInterval,
-		MaxWatches: r.config.MaxWatches, MaxInflight: r.config.MaxInflight, MaxReceivingBytes: r.config.MaxInflightBytes, UnreadResponses: r.unread,
+		MaxWatches: r.config.MaxWatches, WatchBufferBytes: r.config.watchBufferBytes(),
+		MaxInflight: r.config.MaxInflight, MaxReceivingBytes: r.config.MaxInflightBytes, UnreadResponses: r.unread,
 		Ready: r.Ready, CheckHost: r.hostCheck(), StorageBytes: r.storageBytes, Advertise: r.memberAddr,
 		Recorder: r.recorder, SlowRequest: r.config.SlowRequest,
 		TLS: r.config.TLS, Log: r.config.Log, Metrics: registry,

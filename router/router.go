@@ -273,6 +273,7 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 	r.evictor = eviction.New(r.calls, r.scanner, r.guard, registry)
 	r.watches = watch.NewHub(watch.Config{
 		Calls: r.calls, Guard: r.guard, Scan: r.scanner.Send, Metrics: registry, Account: r.accounts.Watches,
+		BufferBytes: r.config.watchBufferBytes(), BufferAccount: r.accounts.WatchBuffers,
 		MaxWatches: r.config.MaxWatches, RingBytes: r.config.WatchRingBytes, Timeout: min(r.config.DefaultTimeout, maxWatchTimeout),
 	})
 	r.kv = kv.New(kv.Config{

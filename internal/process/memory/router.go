@@ -16,6 +16,8 @@ import (
 //   - Within the ceiling, each budget has a guaranteed minimum. The rest is first come, first served.
 type Router struct {
 	Requests, Responses, Redis, HTTP, ScanWindow, WatchRing Size
+	// WatchBuffers bounds what watches take beyond WatchBytes or EtcdWatchBytes each: streams, long keys and queues.
+	WatchBuffers Size
 	// These fields limit the number of concurrent clients, watches and scans. The caller must set Scans. For the
 	// other fields, zero lets Router.Divide choose a default.
 	GRPCClients, RedisClients, HTTPClients, EtcdClients, Watches, Scans int
@@ -36,10 +38,23 @@ type Router struct {
 // Some limits count items, such as connections, instead of bytes. These constants estimate the memory of one item.
 const (
 	connectionBytes = 64 << 10 // memory of a TLS connection, including its buffers
-	watchBytes      = 64 << 10 // memory of a watch with a full queue; an idle watch takes a quarter of this
 	callBytes       = 16 << 10 // memory of a small request, including its goroutine
 	jobBytes        = 2 << 10  // memory of a small job, including its command and its reply
 )
+
+// The memory of watches. Tests of the two protocols compare these sizes with the heap.
+const (
+	// WatchBytes and EtcdWatchBytes cover an idle watch of short keys on a stream that it shares.
+	WatchBytes     Size = 2 << 10
+	EtcdWatchBytes Size = 1 << 10
+	// WatchStreamBytes covers a stream's goroutines, and the small responses that its client has not read.
+	WatchStreamBytes Size = 64 << 10
+)
+
+// WatchStreams returns how many streams of watches a router can have within its two limits.
+func WatchStreams(maxWatches int, bufferBytes int64) int {
+	return min(maxWatches, int(bufferBytes/int64(WatchStreamBytes)))
+}
 
 // Divide distributes a router's total memory. It gives defaults to the limits in r that are still zero, except Scans.
 func (r *Router) Divide(total Size) Plan {
@@ -47,7 +62,8 @@ func (r *Router) Divide(total Size) Plan {
 	r.total = total
 	r.ScanWindow = cmp.Or(r.ScanWindow, fraction(total, 256, 1, 8))
 	r.WatchRing = cmp.Or(r.WatchRing, fraction(total, 32, 8, 64))
-	r.Watches = cmp.Or(r.Watches, int(min(total/4/watchBytes, 100_000)))
+	r.Watches = cmp.Or(r.Watches, int(min(128*total/MiB, 1_000_000)))
+	r.WatchBuffers = total / 4
 	for _, clients := range []*int{&r.GRPCClients, &r.RedisClients, &r.HTTPClients} {
 		*clients = cmp.Or(*clients, r.defaultClients(total))
 	}
@@ -132,14 +148,15 @@ func (r *Router) MaxLive() Size { return wholeMiB((r.goLimit + r.StoreHeap) / 5 
 // Accounts tracks a router's memory by purpose. Each field counts one kind of use against the router's overall memory
 // limit. If the router has no such limit, all fields are nil.
 type Accounts struct {
-	Requests, KeyWaits, Scans, Gathered, Watches                         *budget.Account
+	Requests, KeyWaits, Scans, Gathered, Watches, WatchBuffers           *budget.Account
 	GRPCConnections, GRPCCalls, GRPCMessages, GRPCResponses, GRPCBacklog *budget.Account
 	AnonymousCalls, AnonymousMessages                                    *budget.Account
 	RedisConnections, SentinelConnections, Redis, RedisBuffers           *budget.Account
 	Jobs, Scripts, Subscriptions, Published                              *budget.Account
 	HTTPConnections, HTTPRequests, HTTP                                  *budget.Account
 	EtcdConnections, EtcdCalls, EtcdMessages, EtcdJSON                   *budget.Account
-	EtcdHeld, EtcdWatches, EtcdLoginCalls, EtcdLoginMessages             *budget.Account
+	EtcdHeld, EtcdLoginCalls, EtcdLoginMessages                          *budget.Account
+	EtcdWatches, EtcdWatchBuffers                                        *budget.Account
 }
 
 // NewCeiling creates the ceiling. It also returns one account for each use of memory. Call r.Divide first, which
@@ -175,7 +192,8 @@ func (r *Router) table(a *Accounts) []accountRow {
 		{&a.KeyWaits, "key_waits", tiny, 1},
 		{&a.Scans, "scans", small, r.unit(r.ScanWindow, r.Scans)},
 		{&a.Gathered, "gathered", small, 1},
-		{&a.Watches, "watches", small, r.unit(watchBytes, r.Watches)},
+		{&a.Watches, "watches", small / 2, r.unit(WatchBytes, r.Watches)},
+		{&a.WatchBuffers, "watch_buffers", small / 2, 1},
 
 		{&a.GRPCConnections, "grpc_connections", small, r.unit(connectionBytes, r.GRPCClients)},
 		{&a.GRPCCalls, "grpc_calls", small, 1},
@@ -205,7 +223,8 @@ func (r *Router) table(a *Accounts) []accountRow {
 		{&a.EtcdLoginMessages, "etcd_login_messages", etcdTiny, 1},
 		{&a.EtcdJSON, "etcd_json", etcdSmall, 1},
 		{&a.EtcdHeld, "etcd_held", etcdMedium, 1},
-		{&a.EtcdWatches, "etcd_watches", etcdSmall, r.unit(watchBytes, r.Watches)},
+		{&a.EtcdWatches, "etcd_watches", etcdSmall / 2, r.unit(EtcdWatchBytes, r.Watches)},
+		{&a.EtcdWatchBuffers, "etcd_watch_buffers", etcdSmall / 2, 1},
 	}
 }
 

@@ -31,6 +31,8 @@ type Config struct {
 	ProgressInterval time.Duration
 	// MaxWatches bounds the watches of all namespaces.
 	MaxWatches int
+	// WatchBufferBytes bounds the memory of their streams and long keys.
+	WatchBufferBytes int64
 	// MaxInflight is the dispatcher's bound on the requests of all namespaces.
 	MaxInflight int
 	// EventBytes bounds the recent events that all namespaces keep for their watches.
@@ -159,6 +161,7 @@ func (c Config) withDefaults() Config {
 	c.ProgressInterval = cmp.Or(c.ProgressInterval, DefaultProgressInterval)
 	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
 	c.MaxWatches = cmp.Or(c.MaxWatches, 100_000)
+	c.WatchBufferBytes = cmp.Or(c.WatchBufferBytes, 1<<30)
 	c.MaxInflight = cmp.Or(c.MaxInflight, 16384)
 	c.EventBytes = cmp.Or(c.EventBytes, 32<<20)
 	c.CacheBytes = cmp.Or(c.CacheBytes, 32<<20)

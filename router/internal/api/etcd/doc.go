@@ -32,7 +32,9 @@
 //	the counts of paged lists                         counts.go
 //	fetching values; their cache                      values.go; values_cache.go
 //	a limit of watches; retries within streams        watch.go
-//	the requests of a watch stream; progress          watch_stream.go
+//	the requests of a watch stream; progress          watch_stream.go; watch_progress.go
+//	what a watch is charged; a full router            watch_room.go
+//	how watches that are behind catch up              watch_search.go
 //	what a response of events holds; its memory       watch_delivery.go
 //	when changes are read; the check for a leader     watch_follower.go
 //	reading and keeping events; finding watches       watch_events.go; watch_index.go

@@ -45,6 +45,8 @@ type exchange struct {
 	// cannot ask for another, and Patroni 3.0 would wait for ever.
 	watches              int
 	allReceived, allDone bool
+	// compacted has the watches that have ended as compacted. The answer to their cancellation does not count again.
+	compacted map[int64]bool
 }
 
 // readBody reads the whole body. Its memory is charged as it arrives, together with that of the decoded messages.
@@ -139,11 +141,25 @@ func (x *exchange) SendMsg(response any) error {
 		return err
 	}
 	if watch, ok := response.(*pb.WatchResponse); ok && watch.Canceled {
-		x.watches--
-		x.endAfterLastWatch()
+		x.countCanceled(watch)
 	}
 	defer x.liftDeadline()
 	return x.control.Flush()
+}
+
+func (x *exchange) countCanceled(r *pb.WatchResponse) {
+	if x.compacted[r.WatchId] {
+		delete(x.compacted, r.WatchId)
+		return
+	}
+	if r.CompactRevision != 0 {
+		if x.compacted == nil {
+			x.compacted = map[int64]bool{}
+		}
+		x.compacted[r.WatchId] = true
+	}
+	x.watches--
+	x.endAfterLastWatch()
 }
 
 func (x *exchange) endAfterLastWatch() {

@@ -13,12 +13,14 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/untrusted"
 	"github.com/miruvor/miruvor/internal/net/vtcodec"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -39,7 +41,8 @@ func (s *Server) newGate(methods []method) *untrusted.Gate {
 			}
 			return nil
 		},
-		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + s.config.MaxReceivingBytes/untrusted.CallBytes,
+		MaxCalls: int64(s.config.MaxClients+memory.WatchStreams(s.config.MaxWatches, s.config.WatchBufferBytes)) +
+			s.config.MaxReceivingBytes/untrusted.CallBytes,
 		MaxBytes: s.config.MaxReceivingBytes, MaxMessageBytes: s.config.MaxRequestBytes + messageSlackBytes,
 		Inspect:  checkDepth,
 		SharesOf: func(ctx context.Context) *untrusted.Shares { return &s.sharesOf(ctx).receiving },
@@ -106,7 +109,7 @@ func (s *Server) describe(service *grpc.ServiceDesc, m method, meter *meter) {
 			StreamName: m.name, ServerStreams: true, ClientStreams: m.manyRequests,
 			Handler: func(_ any, stream grpc.ServerStream) error {
 				p := s.newPace(stream.Context())
-				return meter.countStream(m, m.stream(chargedStream{stream, context.WithValue(stream.Context(), paceKey{}, p), p}))
+				return meter.countStream(m, m.stream(chargedStream{stream, context.WithValue(stream.Context(), paceKey{}, p), p, new(vtcodec.SendQueue)}))
 			},
 		})
 		return
@@ -165,14 +168,21 @@ func (s *Server) reserve(ctx context.Context, p *pace, size int, mayRefuse bool)
 type chargedStream struct {
 	grpc.ServerStream
 
-	ctx  context.Context
-	pace *pace
+	ctx   context.Context
+	pace  *pace
+	small *vtcodec.SendQueue // has the messages that are too small for a charge
 }
 
 func (c chargedStream) Context() context.Context { return c.ctx }
 
 func (c chargedStream) SendMsg(message any) error {
 	message, _ = c.pace.server.charged(c.ctx, c.pace, message, false)
+	if small, isSmall := message.(sizedMessage); isSmall {
+		var err error
+		if message, err = c.small.Admit(c.ctx, small); err != nil {
+			return status.FromContextError(err).Err()
+		}
+	}
 	return c.ServerStream.SendMsg(message)
 }
 

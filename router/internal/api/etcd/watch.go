@@ -20,11 +20,21 @@ import (
 
 // The limits and times of watches.
 const (
-	// maxStreamWatches bounds the watches of a stream, all of which a request for progress visits.
-	maxStreamWatches = 1 << 16
+	// memory.EtcdWatchBytes covers freeKeyBytes for a watch's keys, which count twice for the allocator's rounding.
+	freeKeyBytes = 256
+	// watchedRangeBytes is what a range takes in the indexes beyond a key.
+	watchedRangeBytes = 512
+	// compactedIDBytes is the memory of an element of watchStream.compacted.
+	compactedIDBytes = 48
+	// A full router ends a stream after it has waited roomPatience for room, and roomPatiencePerWatch for each watch of it.
+	roomPatience, roomPatiencePerWatch = time.Second, time.Millisecond
 	// eventPageRecords and eventPageBytes bound one read of changes.
 	eventPageRecords = 1024
 	eventPageBytes   = 1 << 20
+	// maxMisses is how many changes of other keys a stream tests in a row, before it leaves a watch to the [search].
+	maxMisses = eventPageRecords
+	// One in searchStepsPerTurn steps of a [search] serves the watch that has waited longest, and not the lowest.
+	searchStepsPerTurn = 8
 	// maxOldReads bounds a router's concurrent reads for watches that are behind.
 	maxOldReads    = 8
 	oldReadTimeout = 5 * time.Second
@@ -39,7 +49,8 @@ const (
 	leaderInterval = 2 * time.Second
 	leaderPatience = 3 * time.Second
 	// quotaPatience is how long a new watch waits for the other routers to leave this one more of the quota of watches.
-	quotaPatience = 2 * time.Second
+	// The watches of a dead router count for 3 s.
+	quotaPatience = 4 * time.Second
 	// While the recent events fill their budget, pages older than staleEvents go first.
 	staleEvents = 10 * time.Second
 	// streamPatience is how long the creation of a watch, or the renewal of a lease, is repeated.
@@ -50,7 +61,8 @@ const (
 //
 // No event waits in a queue. A [follower] learns of its namespace's changes, puts them into [recentEvents], and marks
 // the watches that select them. The goroutine of each [watchStream] then takes the events from there at its client's
-// pace, or from the store if they are gone. So a slow client holds one response, and misses nothing.
+// pace, or from the store if they are gone. So a slow client holds one response, and misses nothing. For the
+// watches that are behind, one [search] finds the events.
 type watchService struct{ server *Server }
 
 // Watch serves one stream, until the client leaves. As in etcd, it outlives the end of the client's requests.
@@ -63,11 +75,16 @@ func (w watchService) Watch(wire pb.Watch_WatchServer) error {
 		return err
 	}
 	defer done()
+	release, err := w.server.watches.openStream(ctx, sp.id.name)
+	if err != nil {
+		return err
+	}
+	defer release()
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	s := &watchStream{
 		server: w.server, space: sp, caller: guard.From(ctx), wire: wire, end: end, requiresLeader: requiresLeader(ctx),
-		watches: map[int64]*watch{}, woken: woken, caughtUp: make(chan *delivery),
+		watches: map[int64]*watch{}, compacted: map[int64]bool{}, woken: woken, caughtUp: make(chan *delivery),
 	}
 	if err := s.serve(ctx); ctx.Err() == nil {
 		return reopenAfter(err)
@@ -86,25 +103,33 @@ type watch struct {
 	stream *watchStream
 	id     int64
 	keys   watchedKeys
-	// release returns the watch to its caller's quotas.
-	release func()
+	place  place
 	// floor is that of the time of its creation. Events up to there have no previous values.
 	floor int64
 	// start is the revision that the client has asked for, or zero. No notification of progress may have a lower one.
 	start                                    int64
 	noPut, noDelete, withPrevious, fragments bool
 
-	// The follower's lock guards these fields. The events that are yet to be sent lie in [next, end).
-	next, end core.Position
-	// pending is set while that range is not empty. The watch is then in exactly one of its stream's queues, or is being served.
-	pending bool
-	slot    int // in its watchGroup
+	// The follower's lock guards these fields.
+	backlog
+	// pending is set while the watch is in one of its stream's queues or in the [search], or is being served.
+	pending, searching bool
+	slots              [indexes]int32 // in its watchGroups
 
 	// The stream's goroutine owns these fields.
 	wantsProgress bool
 	sentEvents    bool // since the last periodic notification was due
 	owesEvents    bool // up to the revision of the stream's latest turn
 	removed       bool
+}
+
+// backlog says where the events lie that a watch has yet to send: in [next, end).
+type backlog struct {
+	next, end core.Position
+	// located is set if the watch is known to have an event at "next". Only then does its stream read from the store.
+	located bool
+	// compacted, if not zero, ends the watch. It is the first revision at which another watch can start.
+	compacted int64
 }
 
 func (w *watch) filtersOut(c *change) bool {
@@ -122,6 +147,7 @@ func (w *watch) needsPrevious(c *change) bool {
 type watchHub struct {
 	recent   recentEvents
 	count    budget.Shared // watches, by namespace
+	buffers  budget.Shared // bytes of streams and of long keys
 	oldReads chan struct{} // has one element for each read of a watch that is behind
 	oldPages prometheus.Counter
 
@@ -132,9 +158,10 @@ type watchHub struct {
 func newWatchHub(c Config) *watchHub {
 	h := &watchHub{
 		recent: recentEvents{maxBytes: c.EventBytes}, count: budget.Shared{Max: int64(c.MaxWatches)},
-		oldReads: make(chan struct{}, maxOldReads), followers: map[spaceID]*follower{},
+		buffers: budget.Shared{Max: c.WatchBufferBytes}, oldReads: make(chan struct{}, maxOldReads), followers: map[spaceID]*follower{},
 	}
 	h.count.Join(c.Memory.EtcdWatches)
+	h.buffers.Join(c.Memory.EtcdWatchBuffers)
 	h.oldPages = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "miruvor_router_etcd_watch_old_pages_total", Help: "Pages of events that slow or resumed watches of etcd's API have read from the stores.",
 	})
@@ -191,24 +218,6 @@ func (s *Server) persist(ctx context.Context, c call, run func(context.Context, 
 			return rpctypes.ErrGRPCTimeout // Clients open another stream, perhaps at another router.
 		case !pause(ctx, watchRetryPause):
 			return context.Cause(ctx)
-		}
-	}
-}
-
-// openWatch counts a watch towards the caller's quotas. A refusal is final for the client, so it first gives the routers
-// the time to divide the quota again. A series of refusals waits only once.
-func openWatch(ctx context.Context, refusedSince *time.Time) (release func(), _ error) {
-	for {
-		release, d := guard.From(ctx).OpenWatch("watch")
-		if d == nil {
-			*refusedSince = time.Time{}
-			return release, nil
-		}
-		if refusedSince.IsZero() {
-			*refusedSince = time.Now()
-		}
-		if time.Since(*refusedSince) >= quotaPatience || !pause(ctx, watchRetryPause) {
-			return nil, errors.New("miruvor: " + d.Message)
 		}
 	}
 }

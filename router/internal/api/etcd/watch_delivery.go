@@ -16,20 +16,25 @@ import (
 // delivery assembles the next response of one watch. It has whole revisions, and reserves their memory as it grows.
 type delivery struct {
 	follower *follower
-	watch    *watch
-	// The watch has no events outside [next, end) up to "revision". Assembling moves "next" past the events.
-	next, end core.Position
-	revision  int64
+	// The watch has no events outside its backlog up to "revision". Assembling moves "next" past the events.
+	dueWatch
+	revision int64
+	// misses counts the changes since the last one that the watch has selected.
+	misses int
 
 	changes []*change
 	head    head // of the era of the changes
 	events  []*mvccpb.Event
 	// bytes is an upper bound of the events' size. "reserved" is the part of it that counts as unread responses.
 	bytes, reserved int
+	// reason explains "compacted", or is empty.
+	reason string
+}
 
-	// compacted, if not zero, ends the watch. It is the first revision at which another watch can start.
-	compacted int64
-	reason    string
+// dueWatch is a watch with its backlog up to some revision.
+type dueWatch struct {
+	watch *watch
+	backlog
 }
 
 // kvOverhead bounds the encoding of an event or a previous value, apart from key and value.
@@ -37,9 +42,11 @@ const kvOverhead = 64
 
 var errNotRecent = errors.New("the events are not in memory")
 
-// deliveryTo needs f.mu.
-func (f *follower) deliveryTo(w *watch) delivery {
-	return delivery{follower: f, watch: w, next: w.next, end: earlier(w.end, core.After(f.revision())), revision: f.revision()}
+// due returns a watch's backlog up to the follower's revision. It needs f.mu.
+func (f *follower) due(w *watch) dueWatch {
+	d := dueWatch{w, w.backlog}
+	d.end = earlier(w.end, core.After(f.revision()))
+	return d
 }
 
 // assemble fills d.events. Unless mayRead is set, it uses only the changes that are in memory. After an error, the
@@ -59,19 +66,19 @@ func (d *delivery) assemble(ctx context.Context, mayRead bool) error {
 	return err
 }
 
-// collect takes the changes of one page after another. It stops after a page that it had to read, so that watches which
-// are behind take turns.
+// collect takes the changes of one page after another. It reads a page only for a located event, or for the rest of a
+// revision, and leaves other pages to the [search].
 func (d *delivery) collect(ctx context.Context, mayRead bool) error {
-	for first := true; d.next.Before(d.end); first = false {
-		isWhole := len(d.changes) == 0 || d.changes[len(d.changes)-1].At.Revision < d.next.Revision
-		page, err := d.follower.page(ctx, d.next, mayRead && (first || !isWhole))
+	for d.compacted == 0 && d.next.Before(d.end) {
+		isWhole := d.isWholeBefore(d.next)
+		page, err := d.follower.page(ctx, d.next, mayRead && (d.located || !isWhole))
 		switch {
 		case errors.Is(err, errEventsGone):
 			d.compacted = page.head.Floor
 			return nil
 		case err != nil:
 			return err
-		case page == nil && !first && (isWhole || d.dropLastRevision()):
+		case page == nil && !d.located && (isWhole || d.dropLastRevision()):
 			return nil
 		case page == nil:
 			return errNotRecent
@@ -84,6 +91,11 @@ func (d *delivery) collect(ctx context.Context, mayRead bool) error {
 	return nil
 }
 
+// isWholeBefore reports whether the response may end at a position.
+func (d *delivery) isWholeBefore(at core.Position) bool {
+	return len(d.changes) == 0 || d.changes[len(d.changes)-1].At.Revision < at.Revision
+}
+
 func (d *delivery) take(page *eventPage) (full bool, err error) {
 	w, limit := d.watch, eventResponseBytes
 	if sp := w.stream.space; d.unread().Scarce() && !sp.holdsLittle(&sp.shares, eventResponseBytes) {
@@ -94,13 +106,17 @@ func (d *delivery) take(page *eventPage) (full bool, err error) {
 			break
 		}
 		if !w.keys.contains(c.Key) || w.filtersOut(c) {
+			if d.misses++; d.misses > maxMisses && d.isWholeBefore(c.At) {
+				d.next, d.located = c.At, false
+				return true, nil
+			}
 			continue
 		}
-		if d.bytes >= limit && d.changes[len(d.changes)-1].At.Revision < c.At.Revision {
-			d.next = c.At
+		if d.bytes >= limit && d.isWholeBefore(c.At) {
+			d.next, d.located = c.At, true
 			return true, nil
 		}
-		d.changes = append(d.changes, c)
+		d.changes, d.misses = append(d.changes, c), 0
 		d.bytes += kvOverhead + len(c.Key) + len(c.Value)
 		if w.needsPrevious(c) {
 			d.bytes += kvOverhead + len(c.Key) + c.PreviousSize
@@ -118,7 +134,7 @@ func (d *delivery) take(page *eventPage) (full bool, err error) {
 			return true, nil
 		}
 	}
-	d.next = earlier(page.to, d.end)
+	d.next, d.located = earlier(page.to, d.end), false
 	return false, nil
 }
 
@@ -127,7 +143,7 @@ func (d *delivery) dropLastRevision() bool {
 	last := d.changes[len(d.changes)-1].At.Revision
 	for i := len(d.changes) - 1; i > 0; i-- {
 		if d.changes[i-1].At.Revision < last {
-			d.changes, d.next = d.changes[:i], d.changes[i].At
+			d.changes, d.next, d.located = d.changes[:i], d.changes[i].At, true
 			return true
 		}
 	}

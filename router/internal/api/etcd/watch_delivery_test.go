@@ -261,7 +261,7 @@ func TestTheIndexVisitsExactlyTheWatchesOfAKey(t *testing.T) {
 	bound := func() []byte {
 		return []byte([]string{"", "\x00", long + "a", long + "b", fmt.Sprint(random.IntN(99)), fmt.Sprint(random.IntN(99)), "d"}[random.IntN(7)])
 	}
-	index, spans := newWatchIndex(), map[*watch]core.Span{}
+	index, spans := newWatchIndex(inFollower), map[*watch]core.Span{}
 	var all []*watch
 	for range 3000 {
 		span := core.Span{Key: append(bound(), byte(random.IntN(2))), End: bound()}

@@ -34,6 +34,7 @@ type follower struct {
 	// head was read after the changes before "next".
 	head    *head
 	index   watchIndex
+	search  search
 	streams map[*watchStream]struct{}
 	// needLeader counts the streams that require a leader.
 	needLeader int
@@ -48,9 +49,11 @@ func startFollower(hub *watchHub, sp *space, at head) *follower {
 	ctx, stop := context.WithCancel(guard.Trusted(context.Background()))
 	f := &follower{
 		hub: hub, space: sp, stop: stop, urged: make(chan struct{}, 1), readingOld: make(chan struct{}, 1), events: keptEvents{namespace: sp.id.name},
-		next: core.After(at.Revision), head: &at, index: newWatchIndex(), streams: map[*watchStream]struct{}{}, asking: map[*watchStream]struct{}{},
+		next: core.After(at.Revision), head: &at, streams: map[*watchStream]struct{}{}, asking: map[*watchStream]struct{}{},
+		index: newWatchIndex(inFollower), search: search{index: newWatchIndex(inSearch), woken: make(chan struct{}, 1)},
 	}
 	go f.follow(ctx, f.next, versionOf(&at))
+	go f.runSearch(ctx)
 	go f.checkLeader(ctx)
 	return f
 }
@@ -162,7 +165,7 @@ func (f *follower) publish(page *eventPage) {
 	var c *change
 	mark := func(w *watch) {
 		if !c.At.Before(w.next) && !w.filtersOut(c) {
-			f.mark(w, c.At, c.At.Next())
+			f.mark(w, backlog{next: c.At, end: c.At.Next(), located: true})
 		}
 	}
 	for _, c = range page.changes {
@@ -182,18 +185,18 @@ func (f *follower) skip(to core.Position, h head) {
 	defer f.mu.Unlock()
 	f.index.visitAll(func(w *watch) {
 		if from := later(w.next, f.next); from.Before(to) {
-			f.mark(w, from, to)
+			f.mark(w, backlog{next: from, end: to})
 		}
 	})
 	f.wakeStreams()
 	f.next, f.head = to, &h
 }
 
-// mark notes that a watch may have events in [from, to). It needs f.mu.
-func (f *follower) mark(w *watch, from, to core.Position) {
-	w.end = to
+// mark adds to a watch's backlog. It needs f.mu.
+func (f *follower) mark(w *watch, more backlog) {
+	w.end = more.end
 	if !w.pending {
-		w.next, w.pending = from, true
+		w.backlog, w.pending = more, true
 		w.stream.marked = append(w.stream.marked, w)
 		signal(w.stream.woken)
 	}
@@ -211,7 +214,7 @@ func (f *follower) add(w *watch, latest int64) {
 	defer f.mu.Unlock()
 	f.index.add(w)
 	if w.next.Before(f.next) {
-		f.mark(w, w.next, f.next)
+		f.mark(w, backlog{next: w.next, end: f.next})
 	}
 	if f.revision() < latest {
 		f.urge() // The Wait may be at a leader that has been replaced.
@@ -222,6 +225,7 @@ func (f *follower) remove(w *watch) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.index.remove(w)
+	f.search.drop(w)
 }
 
 // revision returns the latest one that has been read to its end. It needs f.mu.

@@ -46,13 +46,23 @@ type watchIndex struct {
 	ranges map[watchedKeys]*watchGroup
 	tree   adt.IntervalTree // has the groups of "ranges"
 	size   int              // the number of watches
+	kind   indexKind
 }
+
+// indexKind tells apart the indexes that a watch can be in at the same time.
+type indexKind uint8
+
+const (
+	inFollower indexKind = iota
+	inSearch
+	indexes
+)
 
 // watchGroup holds the watches that select the same keys.
 type watchGroup struct{ watches []*watch }
 
-func newWatchIndex() watchIndex {
-	return watchIndex{keys: map[string]*watchGroup{}, ranges: map[watchedKeys]*watchGroup{}, tree: adt.NewIntervalTree()}
+func newWatchIndex(kind indexKind) watchIndex {
+	return watchIndex{kind: kind, keys: map[string]*watchGroup{}, ranges: map[watchedKeys]*watchGroup{}, tree: adt.NewIntervalTree()}
 }
 
 func (x *watchIndex) groupOf(s watchedKeys) *watchGroup {
@@ -75,16 +85,16 @@ func (x *watchIndex) add(w *watch) {
 		x.keys[w.keys.key] = g
 	}
 	x.size++
-	w.slot = len(g.watches)
+	w.slots[x.kind] = int32(len(g.watches))
 	g.watches = append(g.watches, w)
 }
 
 func (x *watchIndex) remove(w *watch) {
 	g := x.groupOf(w.keys)
 	x.size--
-	last := len(g.watches) - 1
-	g.watches[w.slot] = g.watches[last]
-	g.watches[w.slot].slot = w.slot
+	slot, last := w.slots[x.kind], len(g.watches)-1
+	g.watches[slot] = g.watches[last]
+	g.watches[slot].slots[x.kind] = slot
 	g.watches[last] = nil
 	g.watches = g.watches[:last]
 	switch {

@@ -3,7 +3,6 @@ package etcd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -35,10 +34,16 @@ type watchStream struct {
 	// The stream's goroutine owns the other fields.
 	follower *follower // nil without watches
 	watches  map[int64]*watch
-	nextID   int64
-	rights   guard.Rights // under which the watches were last checked
+	// compacted has the IDs of the watches that have ended as compacted, until the client cancels them.
+	compacted map[int64]bool
+	// mostWatches is the size for which those maps and "turn" have grown.
+	mostWatches int
+	nextID      int64
+	rights      guard.Rights // under which the watches were last checked
 	// newest is the highest revision of any response so far. Progress is never reported below it.
 	newest int64
+	// latestStart is the highest revision that a watch has asked to start at.
+	latestStart int64
 	// checkedJumps is the number of jumps up to which no watch starts at a skipped revision.
 	checkedJumps uint64
 	// behind has the pending watches that need the store or more memory. The first is being served.
@@ -49,19 +54,19 @@ type watchStream struct {
 	ticker  *time.Ticker
 	ticks   <-chan time.Time
 	tickDue bool
-	turn    []delivery // reused
+	turn    []dueWatch // reused
 }
 
 // noWatch is the ID in a refused creation, and in progress that concerns all watches.
 const noWatch = -1
 
-// watchRequest is a client's request. A creation comes with a head that was read after its arrival and a place in the
-// quotas, or with a refusal.
+// watchRequest is a client's request. A creation comes with a head that was read after its arrival and a place,
+// or with a refusal.
 type watchRequest struct {
 	*pb.WatchRequest
 
 	head    head
-	release func() // as in [watch]
+	place   place
 	refusal error
 }
 
@@ -95,39 +100,40 @@ func (s *watchStream) close() {
 	for _, w := range s.watches {
 		s.remove(w)
 	}
+	for id := range s.compacted {
+		s.forgetCompacted(id)
+	}
 	if s.ticker != nil {
 		s.ticker.Stop()
 	}
 }
 
 func (s *watchStream) receive(ctx context.Context, requests chan<- watchRequest) error {
-	var refusedSince time.Time
+	places := admission{stream: s}
 	for {
 		received, err := s.wire.Recv()
 		if err != nil {
 			return err
 		}
 		r := watchRequest{WatchRequest: received}
-		if r.GetCreateRequest() != nil {
-			ctx, tracked := s.server.track(ctx, "Watch", r.GetCreateRequest())
+		if create := r.GetCreateRequest(); create != nil {
+			ctx, tracked := s.server.track(ctx, "Watch", create)
 			r.refusal = s.server.persist(ctx, call{name: "watch", keys: 1, bytes: proto.Size(r)}, func(ctx context.Context, _ *space) (err error) {
-				r.head, err = s.space.headForWatch(ctx, r.GetCreateRequest().StartRevision)
+				r.head, err = s.space.headForWatch(ctx, create.StartRevision)
 				return err
 			})
 			tracked.end(nil, r.refusal)
+			if r.refusal == nil {
+				r.place, r.refusal = places.admit(ctx, create)
+			}
 		}
-		if r.refusal != nil && !errors.Is(r.refusal, rpctypes.ErrGRPCRequestTooLarge) {
+		if r.refusal != nil && !errors.Is(r.refusal, rpctypes.ErrGRPCRequestTooLarge) && !errors.Is(r.refusal, errOverQuota) {
 			return r.refusal
-		}
-		if r.GetCreateRequest() != nil && r.refusal == nil {
-			r.release, r.refusal = openWatch(ctx, &refusedSince)
 		}
 		select {
 		case requests <- r:
 		case <-ctx.Done():
-			if r.release != nil {
-				r.release()
-			}
+			s.release(r.place)
 			return context.Cause(ctx)
 		}
 	}
@@ -139,25 +145,38 @@ func (s *watchStream) handle(r watchRequest) error {
 	case r.refusal != nil:
 		return s.refuse(r.refusal.Error())
 	case r.GetCreateRequest() != nil:
-		return s.create(r.GetCreateRequest(), r.head, r.release)
-	case r.GetCancelRequest() != nil && s.watches[r.GetCancelRequest().WatchId] != nil:
-		w := s.watches[r.GetCancelRequest().WatchId]
-		s.follower.mu.Lock()
-		revision := max(s.newest, s.follower.revision())
-		s.follower.mu.Unlock()
-		s.remove(w)
-		return s.wire.Send(&pb.WatchResponse{Header: s.server.header(s.space, revision), WatchId: w.id, Canceled: true})
+		return s.create(r.GetCreateRequest(), r.head, r.place)
+	case r.GetCancelRequest() != nil && s.hasID(r.GetCancelRequest().WatchId):
+		return s.cancel(r.GetCancelRequest().WatchId)
 	case r.GetProgressRequest() != nil && s.follower != nil:
 		s.follower.requestProgress(s)
 	}
 	return nil
 }
 
-func (s *watchStream) create(r *pb.WatchCreateRequest, h head, release func()) error {
+func (s *watchStream) hasID(id int64) bool { return s.watches[id] != nil || s.compacted[id] }
+
+func (s *watchStream) cancel(id int64) error {
+	revision := s.newest
+	if f := s.follower; f != nil {
+		f.mu.Lock()
+		revision = max(revision, f.revision())
+		f.mu.Unlock()
+	}
+	if w := s.watches[id]; w != nil {
+		s.remove(w)
+	} else {
+		s.forgetCompacted(id)
+		signal(s.woken) // to shrink
+	}
+	return s.wire.Send(&pb.WatchResponse{Header: s.server.header(s.space, revision), WatchId: id, Canceled: true})
+}
+
+func (s *watchStream) create(r *pb.WatchCreateRequest, h head, p place) error {
 	var w *watch
 	defer func() {
 		if w == nil {
-			release()
+			s.release(p)
 		}
 	}()
 	s.newest = max(s.newest, h.Revision)
@@ -173,32 +192,26 @@ func (s *watchStream) create(r *pb.WatchCreateRequest, h head, release func()) e
 	} else if err != nil {
 		return err
 	}
-	hub, owner := s.server.watches, s.space.id.name
-	switch {
-	case r.WatchId != 0 && s.watches[r.WatchId] != nil:
+	if r.WatchId != 0 && s.hasID(r.WatchId) {
 		return s.refuse("mvcc: duplicate watch ID provided on the WatchStream")
-	case len(s.watches) == maxStreamWatches:
-		return s.refuse(fmt.Sprintf("miruvor: a stream can have at most %d watches: use several streams, or watch a prefix", maxStreamWatches))
-	case !hub.count.TryAcquire(owner, 1):
-		return s.refuse("miruvor: this router has as many watches as it allows" + hub.count.Explain(owner, "watches") +
-			": watch prefixes, add routers, or raise --max-watches")
 	}
 	w = &watch{
 		stream: s, id: s.chooseID(r.WatchId), keys: keys, floor: h.Floor, withPrevious: r.PrevKv, fragments: r.Fragment, wantsProgress: r.ProgressNotify,
 		noPut: slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT), noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
-		next: core.After(h.Revision), start: r.StartRevision, release: release,
+		backlog: backlog{next: core.After(h.Revision)}, start: r.StartRevision, place: p,
 	}
 	if r.StartRevision != 0 {
 		w.next = core.Position{Revision: r.StartRevision}
 	}
 	if s.follower == nil {
-		s.follower = hub.join(s, h)
+		s.follower = s.server.watches.join(s, h)
 	}
 	if w.wantsProgress && s.ticker == nil {
 		s.ticker = time.NewTicker(s.server.config.ProgressInterval)
 		s.ticks = s.ticker.C
 	}
 	s.watches[w.id] = w
+	s.mostWatches, s.latestStart = max(s.mostWatches, len(s.watches)+len(s.compacted)), max(s.latestStart, w.start)
 	s.follower.add(w, h.Revision)
 	if err := s.wire.Send(&pb.WatchResponse{Header: s.server.header(s.space, h.Revision), WatchId: w.id, Created: true}); err != nil {
 		return err
@@ -217,7 +230,7 @@ func (s *watchStream) chooseID(wish int64) int64 {
 	if wish != 0 {
 		return wish
 	}
-	for s.watches[s.nextID] != nil {
+	for s.hasID(s.nextID) {
 		s.nextID++
 	}
 	s.nextID++
@@ -231,6 +244,7 @@ func (s *watchStream) refuse(reason string) error {
 // cancelCompacted ends a watch that cannot get its next event. As in etcd, the header has no revision.
 func (s *watchStream) cancelCompacted(w *watch, floor int64, reason string) error {
 	s.remove(w)
+	s.rememberCompacted(w.id)
 	return s.wire.Send(&pb.WatchResponse{Header: s.server.header(s.space, 0), WatchId: w.id, Canceled: true, CompactRevision: floor, CancelReason: reason})
 }
 
@@ -240,8 +254,7 @@ func (s *watchStream) remove(w *watch) {
 	s.setOwing(w, false)
 	delete(s.watches, w.id)
 	s.follower.remove(w)
-	w.release()
-	s.server.watches.count.Release(s.space.id.name, 1)
+	s.release(w.place)
 	if len(s.watches) == 0 {
 		s.server.watches.leave(s, s.follower)
 		s.follower = nil
@@ -262,6 +275,7 @@ func (s *watchStream) setOwing(w *watch, owes bool) {
 // takeTurn sends one response to each marked watch, with events up to the follower's present revision. Then it reports
 // that revision as progress, where that is due and no event up to there is left.
 func (s *watchStream) takeTurn(ctx context.Context) error {
+	s.shrink()
 	f := s.follower
 	if err := s.checkRights(); err != nil || f == nil {
 		return err
@@ -270,7 +284,7 @@ func (s *watchStream) takeTurn(ctx context.Context) error {
 	revision, latest, progressDue, turn := f.revision(), f.head, s.progressDue, s.turn[:0]
 	s.progressDue = false
 	for _, w := range s.marked {
-		turn = append(turn, f.deliveryTo(w))
+		turn = append(turn, f.due(w))
 	}
 	clear(s.marked)
 	s.marked = s.marked[:0]
@@ -280,18 +294,17 @@ func (s *watchStream) takeTurn(ctx context.Context) error {
 	if err := s.cancelSkipped(latest); err != nil {
 		return err
 	}
-	for i := range turn {
-		d := &turn[i]
-		if d.watch.removed {
+	for _, due := range turn {
+		if due.watch.removed {
 			continue
 		}
+		d := delivery{follower: f, dueWatch: due, revision: revision}
 		s.caller.Pace(ctx)
 		if d.assemble(ctx, false) != nil {
 			s.putBehind(ctx, d.watch)
-		} else if err := s.deliver(d); err != nil {
+		} else if err := s.deliver(&d); err != nil {
 			return err
 		}
-		*d = delivery{}
 	}
 	if s.follower == nil {
 		return nil
@@ -310,7 +323,7 @@ func (s *watchStream) putBehind(ctx context.Context, w *watch) {
 // startCatchingUp assembles the next response of the first watch that is behind. After a failure, the response is empty.
 func (s *watchStream) startCatchingUp(ctx context.Context) {
 	s.follower.mu.Lock()
-	d := s.follower.deliveryTo(s.behind[0])
+	d := delivery{follower: s.follower, dueWatch: s.follower.due(s.behind[0]), revision: s.follower.revision()}
 	s.follower.mu.Unlock()
 	go func() {
 		s.caller.Pace(ctx)
@@ -372,8 +385,11 @@ func (s *watchStream) deliver(d *delivery) error {
 	s.setOwing(w, !complete)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	w.next, w.pending = d.next, d.next.Before(w.end)
-	if w.pending {
+	w.next, w.located, w.pending = d.next, d.located, d.next.Before(w.end)
+	switch {
+	case !complete && !w.located:
+		f.beginSearch(w)
+	case w.pending:
 		s.marked = append(s.marked, w)
 		if w.next.Revision <= f.revision() {
 			signal(s.woken)
@@ -399,49 +415,4 @@ func (s *watchStream) sendEvents(d *delivery, header *pb.ResponseHeader) error {
 		events = events[n:]
 	}
 	return nil
-}
-
-// reportProgress follows a turn that has served the marked watches up to a revision.
-func (s *watchStream) reportProgress(revision int64, requested bool) error {
-	switch {
-	case !requested:
-	case revision < s.newest: // A watch that was created since the request is ahead of the follower.
-		s.follower.requestProgress(s)
-	case s.owing > 0:
-		s.follower.mu.Lock()
-		s.progressDue = true
-		s.follower.mu.Unlock()
-	case !s.awaitsFuture(revision):
-		if err := s.sendProgress(noWatch, revision); err != nil {
-			return err
-		}
-	}
-	if !s.tickDue || revision < s.newest {
-		return nil
-	}
-	s.tickDue = false
-	for _, w := range s.watches {
-		if w.wantsProgress && !w.sentEvents && !w.owesEvents && revision >= w.start {
-			if err := s.sendProgress(w.id, revision); err != nil {
-				return err
-			}
-		}
-		w.sentEvents = false
-	}
-	return nil
-}
-
-// awaitsFuture reports whether a watch starts after the revision. etcd then ignores a request for progress.
-func (s *watchStream) awaitsFuture(revision int64) bool {
-	for _, w := range s.watches {
-		if revision < w.start {
-			return true
-		}
-	}
-	return false
-}
-
-func (s *watchStream) sendProgress(id, revision int64) error {
-	s.newest = revision
-	return s.wire.Send(&pb.WatchResponse{Header: s.server.header(s.space, revision), WatchId: id})
 }

@@ -3,7 +3,6 @@ package etcd
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -42,7 +41,7 @@ func TestAWatchGetsTheEventsThatItSelects(t *testing.T) {
 }
 
 func TestCreationAndCancellation(t *testing.T) {
-	inBubble(t, Config{MaxWatches: 4}, func(t *testing.T, f *fixture) {
+	inBubble(t, Config{}, func(_ *testing.T, f *fixture) {
 		s := f.watches()
 		for _, step := range []struct {
 			r    *pb.WatchCreateRequest
@@ -63,14 +62,6 @@ func TestCreationAndCancellation(t *testing.T) {
 		s.cancel(0)
 		f.put("a", "v")
 		s.want("2: a=v@2.2.1")
-		var last *pb.WatchResponse
-		for range 3 {
-			s.create(keysFrom("x", "", 0))
-			last = s.next()
-		}
-		if !last.Canceled || !strings.Contains(last.CancelReason, "--max-watches") {
-			t.Errorf("a watch beyond the limit gave %v", last)
-		}
 	})
 }
 

@@ -19,8 +19,10 @@ type Config struct {
 	// Scan passes the records of a range to the callback, on behalf of the guard.Caller in ctx.
 	Scan       func(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 	MaxWatches int
-	// Account makes the watches count against the router's overall memory limit. It may be nil.
-	Account *budget.Account
+	// BufferBytes bounds the memory of streams, long keys and queues.
+	BufferBytes int64
+	// These make MaxWatches and BufferBytes count against the router's overall memory limit. They may be nil.
+	Account, BufferAccount *budget.Account
 	// RingBytes bounds the memory that the router uses to cache recent changes for watches. The limit is for all
 	// shards together, and includes the separate cache of large values.
 	RingBytes int
@@ -50,8 +52,8 @@ const (
 const (
 	// maxMessageBytes bounds a message that has more than one change.
 	maxMessageBytes = 64 << 10
-	// freeMessageBytes is the size up to which a watch sends a message without reserving memory for it. The total
-	// memory of such messages is still bounded, because the number of watches is limited.
+	// freeMessageBytes is the size up to which a watch sends a message without reserving memory for it. The memory
+	// of the stream covers such messages.
 	freeMessageBytes = 2 << 10
 	// maxRoomWait bounds how long a watch waits to reserve memory for a message.
 	maxRoomWait = 30 * time.Second
@@ -81,6 +83,16 @@ const (
 	maxPageBytes = 256 << 10
 	// busyPause is the wait before the hub retries a request that this router has refused as BUSY.
 	busyPause = 50 * time.Millisecond
+)
+
+// These constants estimate what a watch takes beyond its slot (memory.go).
+const (
+	// A watch has keyCopies of its key, and shardBytes for each of its shards. The slot covers freeFixedBytes of those.
+	keyCopies, shardBytes, freeFixedBytes = 4, 112, 256
+	// freeQueueBytes is the part of the queue that the slot covers: one small event.
+	freeQueueBytes = 256
+	// goroutinePause is how often a stream asks again for the memory that other streams hold.
+	goroutinePause = time.Second
 )
 
 // These constants control how often the router asks for a shard's changes (pace.go).

@@ -29,6 +29,7 @@
 //	following a shard; the pages that are kept    cursor.go; ring.go
 //	how often a cursor asks for a page            pace.go, config.go
 //	many watches on one stream                    shared.go, shared_member.go, shared_batch.go
+//	what a watch is charged                       memory.go
 //	finding the watches of a key                  index.go
 //	tokens for idle watches; requests to stores   hub.go
 //	the format of a token; a metric               token.go, token_pack.go; metrics.go

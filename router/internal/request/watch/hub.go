@@ -25,6 +25,8 @@ type Hub struct {
 	config Config
 	index  *index
 	slots  budget.Shared // limits the number of watches; each watch takes one slot
+	// buffers has the bytes that slots do not cover.
+	buffers budget.Shared
 	// wide is the interest of the watches that span all shards. Each cursor has that of the others.
 	wide    *interest
 	surveys surveys
@@ -54,6 +56,8 @@ func NewHub(c Config) *Hub {
 	h.wide, h.surveys.newest = newInterest(), map[subject]*survey{}
 	h.slots.Max = int64(c.MaxWatches)
 	h.slots.Join(c.Account)
+	h.buffers.Max = c.BufferBytes
+	h.buffers.Join(c.BufferAccount)
 	h.values = newValues(c.RingBytes / valuesShare)
 	h.running, h.stop = context.WithCancel(h.trusted)
 	h.metrics = newMetrics(c.Metrics, h)

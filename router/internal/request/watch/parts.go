@@ -197,7 +197,7 @@ func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 		case w.wholeCommits:
 			w.fallBehind(p, position{at.history, at.version - 1})
 			w.notify()
-		case w.queuedBytes >= maxQueueBytes:
+		case !w.mayQueue(e):
 			w.fallBehind(p, position{at.history, at.version - 1})
 			w.hub.metrics.overflows.Inc()
 			// Wake the watch so that it catches up. Otherwise it could sleep without noticing that it has just fallen

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // Stream connects Hub.Serve to a client that runs many watches over one gRPC stream.
@@ -40,6 +42,9 @@ type shared struct {
 	// work wakes the stream's goroutine when a watch has work or has ended, or when the send buffer has messages.
 	work  chan struct{}
 	batch batch
+	// working counts the watches that have a goroutine. The stream's goroutine owns "waiting", which has those that need one.
+	working atomic.Int64
+	waiting []*member
 
 	mu      sync.Mutex
 	members map[uint64]*member
@@ -50,6 +55,11 @@ type shared struct {
 // Serve runs the watches that a client starts on a stream, until ctx ends, the client closes the
 // stream or the hub stops. ctx must carry a guard.Caller.
 func (h *Hub) Serve(ctx context.Context, stream Stream) error {
+	owner := guard.From(ctx).Owner()
+	if d := h.acquireBuffers(owner, streamBytes); d != nil {
+		return kvpb.Error(d)
+	}
+	defer h.buffers.Release(owner, streamBytes)
 	s := &shared{hub: h, stream: stream, work: make(chan struct{}, 1), members: map[uint64]*member{}}
 	s.ctx, s.end = context.WithCancelCause(ctx)
 	defer context.AfterFunc(s.ctx, s.signal)()
@@ -68,6 +78,8 @@ func (h *Hub) Serve(ctx context.Context, stream Stream) error {
 // those watches have ended. An idle watch has no goroutine of its own, so only run can clean it up.
 func (s *shared) run() {
 	var ready []*member
+	retry := time.AfterFunc(goroutinePause, s.signal)
+	defer retry.Stop()
 	for done := false; !done; {
 		<-s.work
 		s.mu.Lock()
@@ -85,8 +97,28 @@ func (s *shared) run() {
 			}
 		}
 		clear(ready)
+		if !s.startWaiting() {
+			retry.Reset(goroutinePause)
+		}
 		s.send()
 	}
+}
+
+// startWaiting gives goroutines to the watches that wait for one. It returns false if the memory does not suffice for all.
+func (s *shared) startWaiting() bool {
+	for ; len(s.waiting) > 0; s.waiting[0], s.waiting = nil, s.waiting[1:] {
+		switch m := s.waiting[0]; {
+		case m.watch.acquireGoroutine(s.working.Load() == 0):
+			s.working.Add(1)
+			go m.work()
+		case s.closed:
+			m.end(kvpb.Error(shuttingDown()))
+		default:
+			return false
+		}
+	}
+	s.waiting = nil
+	return true
 }
 
 func (s *shared) send() {
@@ -162,7 +194,7 @@ func (s *shared) start(id uint64, r *kvpb.WatchRequest) error {
 		m.end(kvpb.Error(shuttingDown()))
 		return nil
 	}
-	go m.begin(r)
+	s.schedule(m)
 	return nil
 }
 

@@ -25,6 +25,7 @@ type member struct {
 	// Only the goroutine that currently runs this watch uses the following fields.
 	onStream bool // the watch runs on the goroutine that serves the whole stream, and so must not block
 	inState  bool
+	request  *kvpb.WatchRequest // nil once the watch has started
 }
 
 // These are the states of a watch that shares a gRPC stream with other watches. A parked watch is idle and has no
@@ -44,40 +45,44 @@ func newMember(s *shared, id uint64, r *kvpb.WatchRequest) (*member, *kvpb.Error
 		return nil, d
 	}
 	m := &w.member
-	m.id, m.cancel, m.acknowledged = id, cancel, make(chan struct{}, 1)
+	m.id, m.request, m.cancel, m.acknowledged = id, r, cancel, make(chan struct{}, 1)
 	return m, nil
-}
-
-func (m *member) begin(r *kvpb.WatchRequest) {
-	if err := m.watch.start(r); err != nil {
-		m.end(err)
-		return
-	}
-	m.work()
 }
 
 // work runs the watch on its own goroutine, where it may block, until the watch is idle.
 func (m *member) work() {
-	if err := m.watch.turns(); err != nil {
+	w, s, r := m.watch, m.stream, m.request
+	m.request = nil
+	var err error
+	if r != nil {
+		err = w.start(r)
+	}
+	if err == nil {
+		err = w.turns()
+	}
+	w.releaseGoroutine()
+	s.working.Add(-1)
+	if err != nil {
 		m.end(err)
 		return
 	}
 	m.park()
+	s.signal() // Other watches may wait for the memory.
 }
 
 // resume runs an idle watch that has received new work. It is called on the goroutine that serves all watches of the
-// gRPC stream, and must not hold that goroutine up. So it sends only a few small changes directly, and starts a new
+// gRPC stream, and must not hold that goroutine up. So it sends only a few small changes directly, and asks for a
 // goroutine for any other work.
 func (m *member) resume(now time.Time) {
 	w := m.watch
 	m.unpark()
 	var due delivery
 	small := false
-	if m.unread.Load() < kvpb.WatchWindowBytes {
+	if m.request == nil && m.unread.Load() < kvpb.WatchWindowBytes {
 		due, small = w.takeSmall(now)
 	}
 	if !small {
-		go m.work()
+		m.stream.waiting = append(m.stream.waiting, m)
 		return
 	}
 	m.onStream = true

@@ -9,7 +9,6 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -66,8 +65,10 @@ type watch struct {
 	// firstRoom is the initial backing array of w.queue and w.spare, each of which usually holds just one event.
 	firstRoom   [2]*event
 	queuedBytes int
-	tokenDue    bool
-	err         error // why the watch must end, or nil
+	// backlogBytes is what a [member] holds of Hub.buffers for its queue and its goroutine.
+	backlogBytes int
+	tokenDue     bool
+	err          error // why the watch must end, or nil
 
 	// Only the goroutine that currently runs the watch uses the following fields.
 	ctx    context.Context
@@ -85,6 +86,7 @@ type watch struct {
 	ignoreContext func() bool
 	releaseQuota  func()
 	owner         string // the user to whom this watch is counted, in the router's limit on watches
+	fixedBytes    int    // what the watch holds of Hub.buffers from its start to its end
 	// A new watch can begin by sending its initial state.
 	//   - stateBegins is true until the state's first message is sent.
 	//   - "incomplete" is true until the state's last message is sent.
@@ -170,10 +172,9 @@ func (w *watch) admit() *kvpb.ErrorDetail {
 		return d
 	}
 	w.owner = w.caller.Owner()
-	if !w.internal && !w.hub.slots.TryAcquire(w.owner, 1) {
+	if d := w.acquireSlot(len(table.Routes())); d != nil {
 		w.releaseQuota()
-		return c.Calls.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router allows %d watches%s: close some, ask another router, or raise --max-watches",
-			c.Account.Limit(int64(c.MaxWatches)), w.hub.slots.Explain(w.owner, "watches"))
+		return d
 	}
 	if !w.hub.index.add(w) {
 		w.releaseSlot()
@@ -186,15 +187,6 @@ func (w *watch) admit() *kvpb.ErrorDetail {
 	ctx := w.ctx
 	w.ignoreContext = context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })
 	return nil
-}
-
-// releaseSlot stops counting the watch towards its user's quota of watches, and towards the router's limit on
-// watches.
-func (w *watch) releaseSlot() {
-	w.releaseQuota()
-	if !w.internal {
-		w.hub.slots.Release(w.owner, 1)
-	}
 }
 
 // close ends a watch that has failed with err, and returns the error for its client.
@@ -214,6 +206,7 @@ func (w *watch) close(err error) error {
 		w.hub.wide.remove(&w.selection)
 	}
 	w.queue = nil
+	w.setBacklog(0)
 	return err
 }
 
@@ -284,7 +277,9 @@ func (w *watch) takeSmall(now time.Time) (due delivery, small bool) {
 	if w.behind > 0 || w.queuedBytes > freeMessageBytes || slices.ContainsFunc(w.queue, func(e *event) bool { return e.unread > 0 }) {
 		return due, false
 	}
-	return w.take(now), true
+	due = w.take(now)
+	w.setBacklog(w.queuedBytes - freeQueueBytes)
+	return due, true
 }
 
 func (w *watch) deliver(due delivery) error {

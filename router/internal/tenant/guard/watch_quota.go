@@ -2,6 +2,7 @@ package guard
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,6 +25,7 @@ type openWatches struct {
 type watchQuota struct {
 	limit   uint64 // the watches allowed on all routers together; never changes
 	allowed uint64 // the watches allowed on this router
+	others  uint64 // the watches that the other routers have reported
 	// reported is the number of open watches in this router's latest report to the other routers. That report may
 	// still be on its way. "known" is the number in the previous report, which has had time to arrive.
 	reported, known uint64
@@ -64,6 +66,18 @@ func (c *Caller) OpenWatch(action string) (release func(), d *kvpb.ErrorDetail) 
 	d = kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has reached its quota of %d watches%s: close some, or raise the quota", full.owner, full.watches.limit, part)
 	d.RetryAfterMs = uint32(watchRetryAfter.Milliseconds())
 	return nil, check{view: v, caller: c, action: action}.overQuota(full, causeWatches, "", d)
+}
+
+// HasAllItsWatches reports whether the watches that are known to be open use up one of the caller's quotas. OpenWatch also
+// refuses while the rest of a quota is set aside for other routers, dead ones included.
+func (c *Caller) HasAllItsWatches() bool {
+	o, v := &c.guard.watches, c.current()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.ContainsFunc(v.accountNames(), func(name string) bool {
+		a := v.state.accounts[name]
+		return a != nil && a.watches != nil && o.counts[name]+a.watches.others >= a.watches.limit
+	})
 }
 
 // add counts a new watch against the quotas of its user, its namespace and the cluster. Each of these has an entry
@@ -124,7 +138,9 @@ func (o *openWatches) divide(q *watchQuota, p pool, now time.Duration) {
 		room = min(room, divideUp(q.limit, p.routers)*uint64(p.reporting))
 	}
 	wanting := 0
+	q.others = 0
 	for _, u := range p.others {
+		q.others += u.Watches
 		room -= min(room, u.Watches)
 		if u.WantsWatches {
 			wanting++
