@@ -34,6 +34,9 @@ func (r *Request) scanPage() {
 // readPage reads one page of a scan. It uses a single iterator, so the page shows one point in time even while the
 // shard is being written.
 func (r *Request) readPage(from engine.FixedView, ask *kvpb.ScanPageRequest, at readTime) (*kvpb.ScanPageResponse, error) {
+	if ask.Etcd != nil {
+		return r.readEtcdPage(from, ask)
+	}
 	lower, upper := keys.DataBounds(ask.Start, ask.End)
 	it, err := from.Iterate(lower, upper)
 	if err != nil {
