@@ -13,6 +13,8 @@ const (
 	// maxCountBytes bounds the remembered counts, and minRememberedCount is the count below which one saves too little.
 	maxCountBytes      = 1 << 20
 	minRememberedCount = 64
+	// Fetching a change of usualChangeBytes costs about half as much as counting keysPerChange keys in the store.
+	keysPerChange, usualChangeBytes = 8, 512
 )
 
 // The limits of one request to a store.

@@ -59,9 +59,7 @@ func (r *reader) open(s core.Span, bound core.Position, expected int) (cursor, e
 	if !r.head.Holds(bound) {
 		return cursor{}, errTrimmed
 	}
-	if r.lowest == (core.Position{}) || bound.Before(r.lowest) {
-		r.lowest = bound
-	}
+	r.need(bound)
 	c := cursor{reader: r, bound: bound, pageKeys: min(max(expected, minPageKeys), maxPageKeys), prefetched: r.prefetchedEntry(s)}
 	if c.prefetched != nil {
 		c.start = s.Key

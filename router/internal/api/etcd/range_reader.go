@@ -155,6 +155,13 @@ func (r *reader) visitChanges(all []wanted, visit func(i int, c *change)) error 
 	})
 }
 
+// need makes verify check that the records of a bound have been intact.
+func (r *reader) need(bound core.Position) {
+	if r.lowest == (core.Position{}) || bound.Before(r.lowest) {
+		r.lowest = bound
+	}
+}
+
 // verify fails if a record that the reader has needed may have been gone.
 func (r *reader) verify() error {
 	later, err := r.space.head(r.ctx)
