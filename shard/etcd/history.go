@@ -1,9 +1,6 @@
 package etcd
 
-import (
-	"bytes"
-	"errors"
-)
+import "bytes"
 
 // The timer of lease 0 looks after the history, in steps. A step compacts the changes that have become too old, moves the
 // horizon to the floor of a grace period ago, and trims up to the horizon. All its progress is in the head, and is written
@@ -182,8 +179,8 @@ func (m *machine) trim(budget int) error {
 	return err
 }
 
-// trimChange deletes the value that a change has replaced. A deletion also removes itself, and the key's entry unless the
-// key has been put again. Every event of the horizon's own revision stays, because a watch may start there (E7).
+// trimChange deletes the value that a change has replaced. A deletion also removes itself, and its entry unless a later
+// change has replaced that. Every event of the horizon's own revision stays, because a watch may start there (E7).
 func (m *machine) trimChange(c *Change) error {
 	if c.Replaces() && c.Previous.Revision < m.head.Horizon {
 		if err := m.records.Delete(m.prefix.Change(c.Previous)); err != nil {
@@ -193,15 +190,8 @@ func (m *machine) trimChange(c *Change) error {
 	if c.Exists() || c.At.Revision == m.head.Horizon {
 		return nil
 	}
-	latest, err := m.entry(c.Key)
-	switch {
-	case errors.Is(err, ErrDamaged):
-	case err != nil:
+	if err := m.trimEntry(c); err != nil {
 		return err
-	case latest.At == c.At:
-		if err := m.records.Delete(m.prefix.Entry(c.Key)); err != nil {
-			return err
-		}
 	}
 	return m.records.Delete(m.prefix.Change(c.At))
 }

@@ -27,7 +27,7 @@ const (
 	MaxKeys     = 100_000
 	MaxKeyBytes = 32 << 20
 	// maxWork bounds what a Txn reads. It counts the bytes of records, visitWork for each record, and seekWork for
-	// each search. That allows for about a million short keys, deleted ones included.
+	// each search. That allows for about a million short keys.
 	maxWork   = 128 << 20
 	visitWork = 64
 	seekWork  = 2 << 10

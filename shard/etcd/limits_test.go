@@ -33,7 +33,7 @@ func TestCommonCommandsTouchFewRecords(t *testing.T) {
 		{"an update", update("plain", 2, 0, nil), 2, 3},
 		{"an update with the same lease", update("leased", 2, 1, nil), 2, 3},
 		{"a failed update", update("plain", 2, 0, nil), 2, 0},
-		{"a creation with a lease", update("new", 0, 1, nil), 3, 5},
+		{"a creation with a lease", update("new", 0, 1, nil), 4, 5},
 		{"a renewal", etcd.Command{Kind: etcd.Renew, Lease: 1}, 2, 1},
 		{"an empty command", etcd.Command{}, 1, 0},
 	} {
@@ -166,7 +166,7 @@ func TestAFaultOfTheStoreIsReturnedAndTheWorkResumes(t *testing.T) {
 			return err
 		})
 	}
-	if got, want := (&conversation{shard: s}).list(), "k/a k/e r5.0 r86400000001.0"; got != want {
+	if got, want := (&conversation{shard: s}).list(), "d/a k/e r5.0 r86400000001.0"; got != want {
 		t.Errorf("the records are %s, want %s", got, want)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/shard/etcd"
 )
@@ -23,7 +24,11 @@ func TestRandomCommandsMatchTheModel(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newWorld(t, seed)
-			for range 400 {
+			w.level = level.Oldest
+			for step := range uint64(400) {
+				if step == seed%4*100 {
+					w.level = level.Newest
+				}
 				w.act()
 			}
 			w.checkNothingLeaks()

@@ -34,7 +34,7 @@ type pendingLease struct {
 
 func (m *machine) nextRevision() revision { return revision{m: m} }
 
-// stored returns a key's entry from before this revision, or the zero entry.
+// stored returns a key's `k` record from before this revision, or the zero entry.
 func (r *revision) stored(key []byte) (Entry, error) {
 	if !bytes.Equal(key, r.lastKey) {
 		e, err := r.m.entry(key)
@@ -87,6 +87,13 @@ func (r *revision) lease(id int64) (*Lease, error) {
 }
 
 func (r *revision) put(key []byte, was *Entry, value []byte, lease int64) error {
+	if was.At == (Position{}) {
+		deletion, err := r.m.deletion(key)
+		if err != nil {
+			return err
+		}
+		was = &deletion
+	}
 	e := was.successor(r.position())
 	e.Create, e.Version, e.Lease, e.Size = e.At.Revision, was.Version+1, lease, len(value)
 	if was.Exists() {
@@ -176,11 +183,7 @@ func (r *revision) write(c *pendingChange) error {
 	if err := records.Insert(prefix.Change(c.At), c.Encode()); err != nil {
 		return err
 	}
-	put := records.Put
-	if c.Previous == (Position{}) {
-		put = records.Insert
-	}
-	if err := put(prefix.Entry(c.Key), c.Entry.Encode()); err != nil || c.Lease == c.formerLease {
+	if err := r.m.storeEntry(&c.Change); err != nil || c.Lease == c.formerLease {
 		return err
 	}
 	if c.formerLease != 0 {

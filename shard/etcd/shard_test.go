@@ -36,6 +36,8 @@ type shard struct {
 	// trusting allows an Insert of an existing key, which damaged records can cause.
 	trusting      bool
 	reads, writes int
+	// walked counts the records of all walks.
+	walked int
 	// failIn makes the call with this number fail, if it is positive.
 	failIn int
 }
@@ -78,6 +80,7 @@ func (s *shard) Walk(start, end []byte, visit func(key, value []byte) bool) erro
 	var key, value []byte
 	s.scan(start, end, func(k string, r etcd.Record) bool {
 		key, value = append(key[:0], k...), append(value[:0], r.Value...)
+		s.walked++
 		more := visit(key, value)
 		clear(key)
 		clear(value)
@@ -87,7 +90,7 @@ func (s *shard) Walk(start, end []byte, visit func(key, value []byte) bool) erro
 }
 
 func (s *shard) scan(start, end []byte, visit func(string, etcd.Record) bool) {
-	for _, tag := range []byte("aklrst") {
+	for _, tag := range []byte("adklrst") {
 		keys := s.sorted[tag]
 		at, _ := slices.BinarySearch(keys, string(start))
 		for ; at < len(keys) && keys[at] < string(end); at++ {
@@ -256,12 +259,7 @@ func (s *shard) rewind(e etcd.Entry, bound etcd.Position) (found *etcd.Change, h
 
 // read returns the keys of a span as a router does. It calls meanwhile after it has read the entries.
 func (s *shard) read(span etcd.Span, bound etcd.Position, meanwhile func()) (found []string, intact bool) {
-	var entries []etcd.Entry
-	start, end := prefix.Entries(span)
-	s.scan(start, end, func(_ string, r etcd.Record) bool {
-		entries = append(entries, must(etcd.DecodeEntry(r.Value)))
-		return true
-	})
+	entries, _, _ := walker{shard: s}.pages(span, etcd.Scan{Bound: bound, Limit: 3})
 	if meanwhile != nil {
 		meanwhile()
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -105,6 +106,8 @@ func (c *conversation) disturb(verb string) {
 				c.records[key] = r
 			}
 		}
+	case "level":
+		c.level = level.Level(c.number())
 	case "read-only":
 		c.readOnly = c.word() == "on"
 	case "recover":
@@ -156,8 +159,8 @@ func nameOf(record string) string {
 		return "head"
 	case 's':
 		return "skips"
-	case 'k':
-		return "k/" + rest
+	case 'd', 'k':
+		return string(tag) + "/" + rest
 	case 'a':
 		return fmt.Sprintf("a%d/%s", int8(rest[7]), prefix.KeyOfAttachment(key))
 	}

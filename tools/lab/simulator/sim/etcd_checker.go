@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/etcd"
@@ -200,6 +201,8 @@ func (x *etcdWorkload) leftover() (first string) {
 		} else if string(start) <= key && key < string(end) {
 			entry := decoded(x, e, etcd.DecodeEntry)
 			stays = entry.Exists() || entry.At.Revision == revision
+		} else if strings.HasPrefix(key, string(x.prefix.Deleted(nil))) {
+			stays = decoded(x, e, etcd.DecodeEntry).At.Revision == revision
 		}
 		if !stays && (first == "" || key < first) {
 			first = key
