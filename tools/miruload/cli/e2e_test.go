@@ -104,7 +104,7 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		"big":       {[]string{"big", "--keys=5000", "--window=500ms"}, "scan: records per second"},
 		"full":      {[]string{"full", "--keys=1000", "--shards=2", "--memory=512MiB", "--kvrocks=/nowhere"}, "2 shards"},
 		"scan":      {[]string{"scan", "--keys=20000"}, "SCAN of Redis"},
-		"etcd-api":  {[]string{"etcd-api", "--etcd=", "--keys=600", "--writers=2", "--rounds=1", "--window=200ms", "--warm-up=1ms"}, "with trimming"},
+		"etcd-api":  {[]string{"etcd-api", "--etcd=", "--keys=600", "--holders=9", "--writers=2", "--rounds=1", "--window=200ms", "--warm-up=1ms"}, "with trimming"},
 		"watch":     {[]string{"watch", "--etcd=", "--watchers=50", "--rate=200", "--prefix-rate=20", "--rounds=1", "--window=300ms"}, "one prefix"},
 		"recording": {[]string{"recording", "--value-sizes=100", "--callers=4", "--rounds=1", "--turn=100ms"}, "ratio of the control"},
 		"etcd-large": {[]string{

@@ -49,6 +49,7 @@ func (s *study) reads(ctx context.Context) (table result.Table, _ error) {
 		{"list", 3, afterPut(list), s.Keys},
 		{fmt.Sprint("list in pages of ", pageKeys), 3, afterPut(listInPages), s.Keys},
 		{"count", 3, afterPut(count), s.Keys},
+		{"first count", 3, afterPut(firstCount), s.Keys},
 	} {
 		var loads []*runner.Load
 		for _, sys := range systems {
@@ -90,7 +91,7 @@ func (s *study) get(ctx context.Context, c *clientv3.Client) (int, error) {
 	return len(got.Kvs), nil
 }
 
-// afterPut moves the revision before each read, as a cluster in use does. A router would otherwise remember the count.
+// afterPut moves the revision before each read, as a cluster in use does. A router would otherwise answer a count from memory.
 func afterPut(read func(context.Context, *clientv3.Client) (int, error)) func(context.Context, *clientv3.Client) (int, error) {
 	return func(ctx context.Context, c *clientv3.Client) (int, error) {
 		if _, err := c.Put(ctx, "/registry/other", ""); err != nil {
@@ -128,6 +129,15 @@ func listInPages(ctx context.Context, c *clientv3.Client) (keys int, _ error) {
 
 func count(ctx context.Context, c *clientv3.Client) (int, error) {
 	got, err := c.Get(ctx, podPrefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	if err != nil {
+		return 0, err
+	}
+	return int(got.Count), nil
+}
+
+// firstCount gives the same keys another end each time, so that no router has counted the range before.
+func firstCount(ctx context.Context, c *clientv3.Client) (int, error) {
+	got, err := c.Get(ctx, podPrefix, clientv3.WithRange(fmt.Sprint(podPrefix, "~", rand.Uint64())), clientv3.WithCountOnly())
 	if err != nil {
 		return 0, err
 	}

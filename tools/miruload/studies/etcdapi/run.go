@@ -24,13 +24,15 @@ func Study(r *runner.Runner) runner.Study {
 		Name:  "etcd-api",
 		Short: "Measure etcd's API beside etcd, with the requests of Kubernetes",
 		Long: `Starts three stores with three routers, and three members of etcd. Measures gets,
-lists and counts, updates that three clients watch, and those updates while old
-revisions are removed. Fails if a list lacks a key, or a watch misses an event.`,
+lists, counts and locks, updates that three clients watch, and those updates
+while old revisions are removed. Fails if a list lacks a key, or a watch misses
+an event.`,
 		Flags: func(f *runner.Flags) {
 			f.StringVar(&s.Etcd, "etcd", "etcd", "`program` of etcd; empty leaves it out")
 			f.BoolVar(&s.LogOnDisk, "log-on-disk", false, "use raft.log=disk, which keeps the log on disk as etcd does")
 			runner.Numbers(f, &s.Writers, "writers", []int{1, 8, 64}, "concurrent clients that update")
 			runner.Number(f, &s.Keys, "keys", 10_000, "keys in a list")
+			runner.Number(f, &s.Holders, "holders", 36_000, "former holders of a lock; ten a second leave the default in an hour")
 			runner.Number(f, &s.ValueBytes, "value-size", 2048, "`bytes` of a value").AtMost(1 << 20)
 			runner.Number(f, &s.ValueBytes, "value-bytes", 2048, "`bytes` of a value; another name of --value-size")
 			runner.Number(f, &s.Window, "window", 2500*time.Millisecond, "time of each measurement")
@@ -40,6 +42,7 @@ revisions are removed. Fails if a list lacks a key, or a watch misses an event.`
 		Run: s.setUp,
 		Tables: []runner.Table{
 			{Name: "reads", Measure: s.reads},
+			{Name: "locks", Measure: s.locks},
 			{Name: "updates", Measure: s.updates},
 			{Name: "trimming", Measure: s.trimming},
 		},
@@ -52,6 +55,7 @@ type study struct {
 	LogOnDisk        bool
 	Writers          []int
 	Keys, ValueBytes int
+	Holders          int
 	WarmUp           time.Duration
 }
 
