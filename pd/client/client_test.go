@@ -317,7 +317,7 @@ func TestAHeartbeatRestartsWithTheNextLeader(t *testing.T) {
 	})
 }
 
-func TestAWatchOfRoutesResumes(t *testing.T) {
+func TestAWatchOfRoutesBeginsAnewOnEachStream(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		a := startPD(t, "127.0.0.1:0")
 		a.setLeads(true, "")
@@ -331,7 +331,7 @@ func TestAWatchOfRoutesResumes(t *testing.T) {
 		}
 		a.setLeads(false, "")
 		a.setLeads(true, "")
-		if u := <-updates; u.Full || u.Version.Counter != 2 {
+		if u := <-updates; !u.Full {
 			t.Errorf("then %v", u)
 		}
 		cancel()

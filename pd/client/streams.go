@@ -132,8 +132,9 @@ func (h *Heartbeat) runStream(stream pdpb.PD_HeartbeatClient, in inbound, alive 
 // WatchRoutes passes each update of the route table to the callback, until the context ends. The calls are made in
 // order, from one goroutine.
 //
-// The first update is a full table. After a broken stream, the watch resumes where it stopped, or else gets a full
-// table again. Once the client has received routes from a cluster, it accepts only that cluster's drivers (see Bind).
+// Each stream begins with a full table. It cannot resume from a version, because a driver that has returned to a snapshot
+// gives the same versions to other routes. Once the client has received routes from a cluster, it accepts only that
+// cluster's drivers (see Bind).
 func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error {
 	return c.WatchRoutesAndAccess(ctx, apply, nil)
 }
@@ -146,10 +147,9 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 // below the floor (L20). Once authentication is on, the client skips any driver whose policy is outdated
 // (access_fence.go).
 func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
-	var seen *pdpb.RouteVersion
 	distrusting := map[string]bool{}
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
-		req := &pdpb.WatchRoutesRequest{From: seen, WithAccess: enforce != nil, KnowsNamespaces: true, NewestLevel: uint32(level.Newest)}
+		req := &pdpb.WatchRoutesRequest{WithAccess: enforce != nil, KnowsNamespaces: true, NewestLevel: uint32(level.Newest)}
 		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, req)
 		if err != nil {
 			return err
@@ -189,12 +189,6 @@ func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.Rout
 				continue
 			}
 			apply(update)
-			// Remember this version of the routes, so that the next stream can resume from it. Skip this if the
-			// client is not yet tied to one cluster. The next stream could then reach another cluster, whose versions
-			// are unrelated.
-			if update.Cluster == c.cluster.Load() {
-				seen = update.Version
-			}
 		}
 	})
 }
