@@ -220,5 +220,8 @@ func (s *Server) checkAccess(t *term, change accessChange) error {
 	if err := t.checkNamespaces(next, change.basis(t.modeName())); err != nil {
 		return err
 	}
-	return access.Validate(next)
+	if err := access.Validate(next); err != nil || change.isCopied(t.modeName()) {
+		return err
+	}
+	return access.ValidateEtcdQuotas(next, change.from)
 }

@@ -50,10 +50,13 @@ func (c accessChange) beginsSpreading() bool {
 	})
 }
 
+// isCopied reports whether a standby takes the change from its primary.
+func (c accessChange) isCopied(mode string) bool { return !c.local && mode == pdpb.ModeStandby }
+
 // basis returns the policy against which the change is validated. The primary of a standby has already decided the
 // layouts (G11).
 func (c accessChange) basis(mode string) *pdpb.AccessPolicy {
-	if c.local || mode != pdpb.ModeStandby {
+	if !c.isCopied(mode) {
 		return c.from
 	}
 	basis := proto.CloneOf(c.from)

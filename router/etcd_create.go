@@ -33,7 +33,7 @@ func (r *Router) createEtcd(ctx context.Context) error {
 	}
 	return r.editAccess(ctx, tlsconfig.NodeName, r.EtcdAddr(), func(p *pdpb.AccessPolicy) error {
 		if access.Find(p.Namespaces, name) == nil {
-			p.Namespaces = append(p.Namespaces, &pdpb.Namespace{Name: name, Id: max(1, rand.Uint64()), Etcd: true})
+			p.Namespaces = append(p.Namespaces, &pdpb.Namespace{Name: name, Id: max(1, rand.Uint64()), Etcd: true, Quota: access.NewEtcdQuota()})
 		}
 		return nil
 	})

@@ -46,7 +46,8 @@ func newNamespaceCreate(e *env) *cobra.Command {
 one shard, where commands cost least. Its name decides
 which, and with --own-shard no other namespace is there. With --spread it can
 outgrow a shard. miructl namespace spread does that later, while it serves.
-With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
+With --etcd it is a whole etcd, which routers serve on --etcd-addr. As in etcd,
+it may store 2 GiB, which miructl quota set changes.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := keyspace.CheckName(args[0]); err != nil {
 				return exit.Misuse(err)
@@ -55,6 +56,9 @@ With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
 				return exit.Misuse(errors.New("--with-cert is empty: give the directory with the cluster's CA, such as miruvor-cluster"))
 			}
 			n := &pdpb.Namespace{Name: args[0], Spread: spread, Etcd: isEtcd}
+			if isEtcd {
+				n.Quota = access.NewEtcdQuota()
+			}
 			if err := setPipelines(n, pipelines); err != nil {
 				return err
 			}

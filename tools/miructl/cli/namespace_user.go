@@ -164,6 +164,15 @@ func etcdServers(namespace string, routers []*pdpb.RouterReport, secured bool) s
 }
 
 func (e *env) createNamespace(cmd *cobra.Command, n *pdpb.Namespace, u firstUser, result string) error {
+	if err := e.addNamespace(cmd, n, u, result); err != nil || n.Quota == nil {
+		return err
+	}
+	cmd.PrintErrf("It may store %s, with its history. To change that: miructl quota set --namespace %s --storage SIZE\n",
+		bytesText(n.Quota.StorageBytes), n.Name)
+	return nil
+}
+
+func (e *env) addNamespace(cmd *cobra.Command, n *pdpb.Namespace, u firstUser, result string) error {
 	view, add := changedView{Result: result}, admin.AddNamespace(n)
 	switch {
 	case u.ca != "":

@@ -136,8 +136,9 @@ func (r *Import) prepare(ctx context.Context, to namespace, from Source, keys *s
 		return nil, nil, err
 	}
 	if quota := status.Namespace.Quota.GetStorageBytes(); quota > 0 && uint64(keys.bytes) > quota {
-		return nil, nil, exit.Negative(fmt.Errorf("the keys take %s, and the namespace's quota is %s: raise it with miructl quota set --namespace %s",
-			humanize.IBytes(uint64(keys.bytes)), humanize.IBytes(quota), r.Namespace))
+		return nil, nil, exit.Negative(fmt.Errorf("the keys take %s, and the namespace's quota is %s: "+
+			"leave room for their history with miructl quota set --namespace %s --storage %dGiB",
+			humanize.IBytes(uint64(keys.bytes)), humanize.IBytes(quota), r.Namespace, 2*keys.bytes>>30+1))
 	}
 	if !r.IgnoreFreeSpace {
 		err = r.Cluster.CheckRoom(ctx, admin.Growth{Layout: access.NamespaceOf(status.Namespace), Bytes: keys.bytes - int64(status.Usage.GetStorageBytes())})
