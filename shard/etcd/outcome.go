@@ -77,6 +77,9 @@ const (
 	TooLarge
 	TTLTooLarge
 	BadHistory
+
+	// TooMuchCopied exists from level.EtcdCopies on.
+	TooMuchCopied
 	refusals
 )
 
@@ -90,7 +93,7 @@ var refusalTexts = [refusals]string{
 	FutureRevision: "the revision is in the future; use the present one or an older one",
 	TooManyKeys:    "one request can delete at most 100,000 keys, with 32 MiB of names; delete smaller ranges, one request for each",
 	LeaseFull:      "a lease can have at most 100,000 keys, with 32 MiB of names; use more leases",
-	TooMuchWork:    "the request would read more than 128 MiB, or about a million keys, recently deleted ones included; use smaller ranges",
+	TooMuchWork:    "the request would read more than 128 MiB, or about a million keys; use smaller ranges",
 	Malformed:      "the command is malformed",
 	EmptyKey:       "the key is empty; give a key",
 	KeyTooLong:     "the key is longer than 3,968 bytes; use a shorter one",
@@ -101,6 +104,7 @@ var refusalTexts = [refusals]string{
 	TooLarge:       "the request is larger than about 4 MiB; use smaller values",
 	TTLTooLarge:    "the TTL is above 9,000,000,000 seconds; use a shorter one",
 	BadHistory:     "the length of the history must be between a second and ten years",
+	TooMuchCopied:  "the puts that keep their values would store more than 16 MiB again; divide the transaction",
 }
 
 // Error names the cause and the remedy.

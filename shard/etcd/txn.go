@@ -3,7 +3,12 @@ package etcd
 import (
 	"bytes"
 	"slices"
+
+	"github.com/miruvor/miruvor/internal/level"
 )
+
+// maxCopiedBytes bounds the values that the puts of a Txn keep, and thus store again. Changing it needs a new feature level.
+const maxCopiedBytes = 4 * MaxCommandBytes
 
 // transact runs a Txn in etcd's three passes: all comparisons, then the checks of the chosen operations, and then the
 // operations. The first two see the keys as they were before the Txn.
@@ -31,7 +36,9 @@ type transaction struct {
 	ops []*Op
 	// puts are the keys that have been put so far, for the deletions that follow.
 	puts [][]byte
-	out  Outcome
+	// copiedBytes counts the values that puts have kept.
+	copiedBytes int
+	out         Outcome
 }
 
 func (x *transaction) choose(t *Txn) (err error) {
@@ -157,6 +164,12 @@ func (x *transaction) executePut(op *Op) error {
 	}
 	if (op.IgnoreValue || op.IgnoreLease) && !was.Exists() { // an earlier operation has deleted it
 		return KeyNotFound
+	}
+	if op.IgnoreValue {
+		x.copiedBytes += was.Size
+	}
+	if x.copiedBytes > maxCopiedBytes && x.m.records.Level() >= level.EtcdCopies {
+		return TooMuchCopied
 	}
 	value, lease := op.Value, op.Lease
 	if op.IgnoreLease {

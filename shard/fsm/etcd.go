@@ -29,6 +29,7 @@ func (s etcds) Apply(head, encoded []byte) (effect.Outcome, error) {
 	}
 	s.m.evaluator.Work += r.work + r.copied
 	s.m.evaluator.Copied += r.copied
+	s.m.evaluator.Created += max(0, r.grown-len(encoded))
 	if errors.Is(err, errReadOnly) {
 		return effect.Outcome{Refusal: effect.ReadOnly}, nil
 	}
@@ -92,6 +93,8 @@ type etcdRecords struct {
 	// work and copied are the command's share of the evaluator's Work and Copied. Like those, they depend on the
 	// records alone, and not on which are buffered (X39).
 	work, copied int
+	// grown is by how much the writes have enlarged the records.
+	grown int
 	// head is the key of a command, and nil for a timer.
 	head        []byte
 	headVersion uint64
@@ -186,6 +189,12 @@ func (r *etcdRecords) write(c effect.Change) error {
 	}
 	r.work += minNodeBytes
 	r.copied += len(c.Record.Value)
+	if !c.Deleted {
+		r.grown += len(c.Key) + len(c.Record.Value)
+	}
+	if c.Replaced != nil {
+		r.grown -= len(c.Key) + len(c.Replaced.Value)
+	}
 	if _, err := (records{r.m}).writeAt(&c, r.Now(), r.Now()); err != nil {
 		return err
 	}
