@@ -25,6 +25,8 @@ type Payer interface {
 	scheduler.Payer
 	// ChargeWork charges for the job's work in the stores, which is measured in bytes processed (C11).
 	ChargeWork(work int)
+	// ChargeMore charges for bytes that the job's commit stores, although no request holds them.
+	ChargeMore(requests, bytes int)
 }
 
 // commitCost estimates the work that the stores will do to commit one job's writes. Work is measured in bytes
@@ -35,6 +37,8 @@ type commitCost struct {
 	// openEnded is the part of commitCost.work that comes from ops whose cost grows with the size of the collection,
 	// such as LREM.
 	openEnded int
+	// createdBytes counts the zeros with which commands such as SETRANGE pad strings.
+	createdBytes int
 }
 
 // add adds one command's work to the cost of the commit. "work" is the number of bytes that the stores will process
@@ -92,6 +96,7 @@ func (r *round) chargeCommit() {
 	for _, j := range r.jobs {
 		if j.Payer != nil {
 			j.chargeWork(j.commitCost.work)
+			j.Payer.ChargeMore(0, j.commitCost.createdBytes)
 		}
 	}
 }

@@ -24,6 +24,8 @@ func (*bill) ChargeTime(time.Duration) {}
 
 func (b *bill) ChargeWork(work int) { b.work += work }
 
+func (*bill) ChargeMore(_, _ int) {}
+
 // startBilled submits a job of a user to the queue of "a".
 func (c *cluster) startBilled(user string, run func(*Tx) error) (*bill, <-chan error) {
 	b, done := &bill{}, make(chan error, 1)

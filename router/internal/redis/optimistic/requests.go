@@ -100,6 +100,7 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 	tx.opRefusal = evaluator.OpRefusal
 	tx.pacer.AddWork(evaluator.Work)
 	tx.commitCost.add(evaluator.Work, tx.records.changedBy)
+	tx.commitCost.createdBytes += evaluator.Created
 	if err != nil || tx.dry.on {
 		return out, err
 	}

@@ -19,6 +19,8 @@ func (p *timePayer) ChargeTime(d time.Duration) { p.charged += d }
 
 func (*timePayer) ChargeWork(int) {}
 
+func (*timePayer) ChargeMore(_, _ int) {}
+
 // compute takes some time of a core, on the fake clock.
 func compute(tx *Tx, needs time.Duration) error {
 	const step = 100 * time.Microsecond
