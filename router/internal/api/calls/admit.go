@@ -69,6 +69,8 @@ type Cost struct {
 	Requests, Bytes int
 	// Action replaces Row.Action in the audit line of a refusal, unless it is empty.
 	Action string
+	// IsRenewal says that the call renews a lease or a lock, which has a bound of its own in place of the quotas.
+	IsRenewal bool
 	// Share is the tenant's part of Runner.Held. A protocol with that budget must set it.
 	Share *budget.Share
 }
@@ -162,9 +164,9 @@ func (row *Row[M]) charge(c Call, m M) *kvpb.ErrorDetail {
 	if row.Cost == nil {
 		return nil
 	}
-	return c.Caller.Charge(func() (string, int, int) {
+	return c.Caller.ChargeCall(func() (string, int, int, bool) {
 		cost := row.Cost(m)
-		return cmp.Or(cost.Action, row.Action), cost.Requests, cost.Bytes
+		return cmp.Or(cost.Action, row.Action), cost.Requests, cost.Bytes, cost.IsRenewal
 	})
 }
 

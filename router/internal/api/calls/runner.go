@@ -93,7 +93,7 @@ func (c *Runner) CheckServing() *kvpb.ErrorDetail {
 // CostOf is the cost of a call that is one request. The Redis listener charges whole commands instead.
 func CostOf(r *kvpb.Request) Cost {
 	_, keys := request.Parts(r)
-	return Cost{Requests: keys, Bytes: r.SizeVT(), Action: request.Name(r)}
+	return Cost{Requests: keys, Bytes: r.SizeVT(), Action: request.Name(r), IsRenewal: request.IsRenewal(r)}
 }
 
 // CostOfMessage is the cost of a call that counts as one request, however many it causes.

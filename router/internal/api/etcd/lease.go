@@ -62,7 +62,7 @@ func (l leaseService) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 
 // LeaseKeepAlive renews leases concurrently, and answers in the order of the requests.
 func (l leaseService) LeaseKeepAlive(wire pb.Lease_LeaseKeepAliveServer) error {
-	ctx, _, done, err := l.server.admit(wire.Context(), call{name: "lease_keep_alive", lasting: true, ofStream: true})
+	ctx, _, done, err := l.server.admit(wire.Context(), call{name: "lease_keep_alive", lasting: true, ofStream: true, isRenewal: true})
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,8 @@ func (l leaseService) receiveRenewals(ctx context.Context, wire pb.Lease_LeaseKe
 func (l leaseService) renew(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
 	response := &pb.LeaseKeepAliveResponse{ID: r.ID}
 	ctx, tracked := l.server.track(ctx, "LeaseKeepAlive", r)
-	err := l.server.persist(ctx, call{name: "lease_keep_alive", keys: 1, bytes: proto.Size(r), request: r}, func(ctx context.Context, sp *space) error {
+	c := call{name: "lease_keep_alive", keys: 1, bytes: proto.Size(r), request: r, isRenewal: true}
+	err := l.server.persist(ctx, c, func(ctx context.Context, sp *space) error {
 		out, err := sp.send(ctx, &core.Command{Kind: core.Renew, Lease: r.ID})
 		response.Header, response.TTL = l.server.header(sp, out.Revision), out.TTL
 		if errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {

@@ -160,8 +160,7 @@ func (s *Server) reserve(ctx context.Context, p *pace, size int, mayRefuse bool)
 	case !s.spaces.acquireUnread(p.shares, cost):
 		return 0, s.spaces.noRoom()
 	}
-	guard.From(ctx).ChargeResponse(size)
-	return cost, nil
+	return s.spaces.paceReply(ctx, p, size, cost, mayRefuse)
 }
 
 // chargedStream charges each message that it sends. Flow control then holds the next one back until the client reads.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -136,7 +137,9 @@ func (n *needs) authorize(caller *guard.Caller, action string) error {
 func (s *space) authorizeLease(ctx context.Context, action string, id int64) error {
 	caller := guard.From(ctx)
 	for start, end := s.keys.Attachments(id); ; {
-		caller.ChargeMore(1, 0)
+		if !dispatch.IsForRenewal(ctx) {
+			caller.ChargeMore(1, 0)
+		}
 		page, err := s.scan(ctx, start, end, leaseCheckKeys, maxPageBytes)
 		if err != nil {
 			return toEtcd(err)

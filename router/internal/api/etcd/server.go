@@ -11,6 +11,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -51,6 +52,8 @@ type call struct {
 	recheck func()
 	// ofStream marks a request within a stream.
 	ofStream bool
+	// isRenewal marks the renewal of a lease, and the stream of those. Neither waits for the tenant's other calls.
+	isRenewal bool
 
 	// admit sets these fields.
 	ranges []guard.Range
@@ -58,7 +61,11 @@ type call struct {
 }
 
 func (c call) cost() calls.Cost {
-	return calls.Cost{Requests: c.keys, Bytes: c.bytes, Share: &c.shares.held}
+	share := &c.shares.held
+	if c.isRenewal {
+		share = &c.shares.renewing
+	}
+	return calls.Cost{Requests: c.keys, Bytes: c.bytes, IsRenewal: c.isRenewal, Share: share}
 }
 
 func (c call) rangesNeeded() []guard.Range { return c.ranges }
@@ -83,6 +90,12 @@ func (s *Server) admit(ctx context.Context, c call) (_ context.Context, _ *space
 	}
 	if d != nil {
 		return nil, nil, nil, toEtcd(kvpb.Error(d))
+	}
+	switch {
+	case c.isRenewal:
+		ctx = dispatch.ForRenewal(ctx)
+	case !c.ofStream: // Watches share their reads, so those must not wait for one caller's quota.
+		admitted.Caller.PaceFetches()
 	}
 	end := func() {}
 	if c.lasting {

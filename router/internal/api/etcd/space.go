@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ import (
 // spaces is the registry of the etcds that a router has served lately, with what they share.
 type spaces struct {
 	cluster Cluster
+	log     *slog.Logger
 	now     func() time.Time
 	// replies bounds the replies that are being assembled, together with those that clients have yet to read.
 	replies *budget.Budget
@@ -36,7 +38,7 @@ type spaces struct {
 
 func newSpaces(c *Config) *spaces {
 	return &spaces{
-		cluster: c.Cluster, now: time.Now, replies: c.UnreadResponses, maxInflight: c.MaxInflight,
+		cluster: c.Cluster, log: c.Log, now: time.Now, replies: c.UnreadResponses, maxInflight: c.MaxInflight,
 		recent: newCache[spaceID, *space](maxSpaces),
 		values: newCache[valueKey, *change](c.CacheBytes),
 		counts: newCache[countKey, count](maxCountBytes),
@@ -243,8 +245,8 @@ func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error)
 	formation, added := s.route().Formation, s.addedBytes(c)
 	encoded := c.Encode()
 	response, err := s.do(withHint(ctx, c), write.Etcd(s.headKey, encoded, added), len(encoded))
-	if c.Kind != core.Nothing && guard.From(ctx).AtQuota() {
-		s.relieve(ctx)
+	if c.Kind != core.Nothing {
+		s.checkQuotas(ctx, added > 0)
 	}
 	if err != nil {
 		return core.Outcome{}, toEtcd(err)

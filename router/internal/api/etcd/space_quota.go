@@ -18,7 +18,8 @@ const recordBytes = 48
 // manyValues is the number of stored values from which a Txn that reads them may be costly.
 const manyValues = 8
 
-// addedBytes estimates what a command stores. It is zero for one that must pass a full quota.
+// addedBytes estimates the most that a command stores, which is reserved until the store has reported the true amount. It is zero
+// for a command that must pass a full quota.
 func (s *space) addedBytes(c *core.Command) int {
 	if c.Kind == core.Grant {
 		return 2 * (len(s.keys) + recordBytes)
@@ -31,7 +32,7 @@ func (s *space) addedByTxn(t *core.Txn) (most int) {
 		sum := 0
 		for i := range ops {
 			if op := &ops[i]; op.Kind == core.Put {
-				sum += 2*(len(s.keys)+recordBytes+len(op.Key)) + len(op.Value)
+				sum += 2*(len(s.keys)+recordBytes+len(op.Key)) + maxValueOf(op)
 			} else if op.Kind == core.Nested {
 				sum += s.addedByTxn(op.Txn)
 			}
@@ -39,6 +40,13 @@ func (s *space) addedByTxn(t *core.Txn) (most int) {
 		most = max(most, sum)
 	}
 	return most
+}
+
+func maxValueOf(put *core.Op) int {
+	if put.IgnoreValue {
+		return core.MaxValue
+	}
+	return len(put.Value)
 }
 
 // The kinds of commands that can cost a store far more than their size suggests.
@@ -90,20 +98,28 @@ func (r *reach) add(t *core.Txn) {
 	}
 }
 
-// relieve compacts down to quotaHistory, after a command has met a full quota. It does so again after each quotaPause
-// while the quota is full and history is left, so the space returns even if the clients give up.
-func (s *space) relieve(ctx context.Context) {
-	if s.relieving.CompareAndSwap(false, true) {
-		go s.relieveAs(guard.From(ctx))
+// checkQuotas follows each command of a client.
+func (s *space) checkQuotas(ctx context.Context, adds bool) {
+	caller := guard.From(ctx)
+	if adds {
+		if user := caller.NoteUnmeasuredQuota(); user != "" {
+			s.log.Warn("a user's quota of storage does not apply in an etcd, where prefixes cannot be measured: give the namespace a quota",
+				"user", user, "namespace", s.id.name)
+		}
+	}
+	if caller.AtNamespaceQuota() && s.relieving.CompareAndSwap(false, true) {
+		go s.relieveAs(caller)
 	}
 }
 
+// relieveAs compacts down to quotaHistory. It does so again after each quotaPause while the quota is full and history is left, so
+// the space returns even if the clients give up. Only the namespace's own quota may cause that, because others can fill the rest.
 func (s *space) relieveAs(caller *guard.Caller) {
 	ctx, cancel := context.WithTimeout(guard.With(context.Background(), caller), quotaPause)
 	defer cancel()
 	left, err := s.shortenHistory(ctx) // A failure needs no report, because a later command tries again.
 	time.AfterFunc(quotaPause, func() {
-		if err == nil && left && caller.AtQuota() {
+		if err == nil && left && caller.AtNamespaceQuota() {
 			s.relieveAs(caller)
 		} else {
 			s.relieving.Store(false)
@@ -120,6 +136,10 @@ func (s *space) shortenHistory(ctx context.Context) (left bool, _ error) {
 	revision, err := s.revisionAt(ctx, h, uint64(s.now().Add(-quotaHistory).UnixMilli()))
 	if err == nil && revision > max(h.Floor, 1) {
 		_, err = s.send(ctx, &core.Command{Kind: core.Compact, Revision: revision})
+		if err == nil {
+			s.log.Warn("compacted the history of an etcd that has reached its quota of storage: delete keys, or raise the quota",
+				"namespace", s.id.name, "revision", revision, "history", quotaHistory)
+		}
 	}
 	if errors.Is(err, rpctypes.ErrGRPCCompacted) { // by another router
 		err = nil

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/untrusted"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -22,15 +23,19 @@ type shares struct {
 	bodies, held, unread budget.Share
 	// waiting is a second part of calls.Runner.Held, for the calls that have yet to be admitted.
 	waiting budget.Share
+	// renewing is a third part of it, for the renewals of leases and their streams.
+	renewing budget.Share
 	// requests and scans bound what is under way to the stores. They are apart, so that no write waits behind lists.
 	requests, scans window
 	// Only the holder of lock tries its admission again. A call needs callLock first, so a request of a stream waits
-	// for at most one call, and a flood of calls lets no lease expire.
+	// for at most one call. A renewal needs neither.
 	callLock, lock chan struct{}
 }
 
 func (s *shares) init(maxInflight int) {
-	s.requests, s.scans = newWindow(max(1, maxInflight/inflightPart)), newWindow(maxScanPages*maxPageKeys)
+	requests := max(1, maxInflight/inflightPart)
+	renewals := semaphore.NewWeighted(int64(max(1, requests/4)))
+	s.requests, s.scans = newWindow(requests, renewals), newWindow(maxScanPages*maxPageKeys, renewals)
 	s.callLock, s.lock = make(chan struct{}, 1), make(chan struct{}, 1)
 }
 
@@ -46,18 +51,28 @@ func (s *Server) sharesOf(ctx context.Context) *shares {
 type window struct {
 	room *semaphore.Weighted
 	size int
+	// renewals takes the place of room for the requests of a renewal.
+	renewals *semaphore.Weighted
 }
 
-func newWindow(size int) window { return window{semaphore.NewWeighted(int64(size)), size} }
+func newWindow(size int, renewals *semaphore.Weighted) window {
+	return window{semaphore.NewWeighted(int64(size)), size, renewals}
+}
 
 func (w window) do(ctx context.Context, weight int, cluster Cluster, r *kvpb.Request) (*kvpb.Response, error) {
-	n := int64(min(weight, w.size))
-	if !w.room.TryAcquire(n) {
-		if err := w.room.Acquire(ctx, n); err != nil {
+	if d := guard.From(ctx).PaceFetch(ctx, valueBytesOf(r)); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	room, n := w.room, int64(min(weight, w.size))
+	if dispatch.IsForRenewal(ctx) {
+		room, n = w.renewals, 1
+	}
+	if !room.TryAcquire(n) {
+		if err := room.Acquire(ctx, n); err != nil {
 			return nil, err
 		}
 	}
-	defer w.room.Release(n)
+	defer room.Release(n)
 	response, err := cluster.Do(ctx, r)
 	if err == nil || !isShed(err) {
 		return response, err
@@ -68,6 +83,11 @@ func (w window) do(ctx context.Context, weight int, cluster Cluster, r *kvpb.Req
 		response, err = cluster.Do(ctx, r)
 	}
 	return response, err
+}
+
+// valueBytesOf returns the size of the values that a request fetches.
+func valueBytesOf(r *kvpb.Request) int {
+	return max(0, int(r.GetFetch().GetMaxBytes())-fetchSlackBytes)
 }
 
 // isShed reports whether an overload has refused a request without any effect. The clients of other protocols send it
@@ -105,22 +125,28 @@ func (s *Server) admitInTurn(ctx context.Context, row calls.Row[call], c call, d
 	defer held.ReleaseFor(&c.shares.waiting, cost)
 	waiting, cancel := withPatience(ctx)
 	defer cancel()
-	if !c.ofStream {
-		if !enter(waiting, c.shares.callLock) {
+	for _, lock := range c.locks() {
+		if !enter(waiting, lock) {
 			return admitted, d
 		}
-		defer func() { <-c.shares.callLock }()
+		defer func() { <-lock }()
 	}
-	if !enter(waiting, c.shares.lock) {
-		return admitted, d
-	}
-	defer func() { <-c.shares.lock }()
 	for {
 		admitted, d = row.Admit(ctx, s.config.Calls, c)
 		if d.GetReason() != kvpb.Reason_REASON_BUSY || !pauseAfter(waiting, d) {
 			return admitted, d
 		}
 	}
+}
+
+func (c call) locks() []chan struct{} {
+	switch {
+	case c.isRenewal:
+		return nil
+	case c.ofStream:
+		return []chan struct{}{c.shares.lock}
+	}
+	return []chan struct{}{c.shares.callLock, c.shares.lock}
 }
 
 // acquireUnread acquires memory for a response, within the tenant's share. Others can overdraw the budget with responses
@@ -137,6 +163,18 @@ func (s *spaces) acquireUnread(of *shares, bytes int) bool {
 }
 
 func (s *spaces) releaseUnread(of *shares, bytes int) { s.replies.ReleaseFor(&of.unread, bytes) }
+
+// paceReply charges a response to the quota of bytes. The response waits with its memory, which a refusal releases.
+func (s *spaces) paceReply(ctx context.Context, p *pace, size, cost int, mayRefuse bool) (held int, _ error) {
+	d := guard.From(ctx).PaceReply(ctx, size, mayRefuse)
+	if d == nil {
+		return cost, nil
+	}
+	if cost > 0 {
+		s.releaseUnread(p.shares, cost)
+	}
+	return 0, toEtcd(kvpb.Error(d))
+}
 
 // holdsLittle reports whether a tenant's responses, with some further bytes, are too few to cause a shortage.
 func (s *spaces) holdsLittle(of *shares, further int) bool {

@@ -202,7 +202,10 @@ var greeds = map[string]struct {
 			leave()
 		}
 	}},
-	"watches": {config: router.Config{MaxWatches: 64}, press: func(n *neighbours) { n.openWatches(n.shop, 64) }},
+	"watches": {config: router.Config{MaxWatches: 64}, press: func(n *neighbours) {
+		n.openWatches(n.shop, 56)
+		n.wantStatus(n.firstEvent(n.shop), codes.Unavailable, "--max-watches")
+	}},
 	"streams": {config: router.Config{MaxWatches: 64, EtcdMaxClients: 64, MaxInflightBytes: 8 << 20}, press: func(n *neighbours) {
 		refusals := make(chan error, 700)
 		n.press(cap(refusals), func() {

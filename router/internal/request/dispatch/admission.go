@@ -16,6 +16,7 @@ import (
 type admission struct {
 	requests, bytes budget.Budget
 	waiting         budget.Budget // counts the requests that wait, as in a backoff or for a quota
+	renewals        budget.Budget // counts the renewals that pass the other limits (renewal.go)
 	keyWaits        budget.Shared // bounds the memory of requests that wait for a key to change (StartWait)
 	queueOf         func(context.Context) *budget.Budget
 	rejected        *prometheus.CounterVec

@@ -140,6 +140,7 @@ func New(c Config) *Dispatcher {
 			requests: budget.Budget{Max: int64(c.MaxInflight)},
 			bytes:    budget.Budget{Max: c.MaxInflightBytes},
 			waiting:  budget.Budget{Max: int64(c.MaxInflight)},
+			renewals: budget.Budget{Max: int64(max(1, c.MaxInflight/renewalPart))},
 			keyWaits: budget.Shared{Max: maxWaitBytes},
 			queueOf:  c.QueueOf,
 		},
@@ -265,7 +266,7 @@ func (d *Dispatcher) launch(f *flight) {
 // split is always admitted if an earlier attempt may have taken effect. Refusing it would leave its outcome unknown.
 func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
 	// The requests that wait at a gate may have used up the limits.
-	if f.attempts.Doubt != nil || f.req.GetSetGate() != nil {
+	if f.attempts.Doubt != nil || f.req.GetSetGate() != nil || f.takeReserve() {
 		d.admission.force(f.memory)
 		return nil
 	}
@@ -276,6 +277,7 @@ func (d *Dispatcher) release(f *flight) {
 	f.reservation.Settle()
 	f.hold.Release()
 	if f.admitted {
+		f.returnReserve()
 		d.admission.release(f.memory)
 	}
 	if f.waiting {
@@ -285,7 +287,7 @@ func (d *Dispatcher) release(f *flight) {
 
 // record stops counting a finished request towards the router's limits, and updates the metrics.
 func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
-	f.reservation.AddDeliveries(f.req, r)
+	f.correctReservation(r)
 	d.release(f)
 	if f.step != nil {
 		return // Record no metrics for a step of a transaction. The transaction as a whole is recorded instead.
@@ -295,7 +297,10 @@ func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 		return
 	}
 	if r.GetError() == nil && f.caller.Metered() {
-		f.caller.ChargeResponse(r.SizeVT())
+		f.caller.ChargeFetched(r.SizeVT(), f.attempts.Writes())
+	}
+	if f.isRenewal() {
+		f.caller.ChargeRenewal(int(f.bytes)+r.SizeVT(), f.cost.work)
 	}
 	if got := r.GetTxn(); got != nil {
 		f.caller.NoteSpreadExcess(f.name, layout.ExcessOfBranches(f.req.GetTxn(), got, d.shardOf))

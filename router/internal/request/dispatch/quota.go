@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
@@ -28,6 +29,15 @@ func (f *flight) authorize(wait *guard.Wait) *kvpb.ErrorDetail {
 		f.reservation, denied = f.caller.ReserveFor(f.name, f.req, wait)
 	}
 	return denied
+}
+
+// correctReservation counts what only the response shows. An etcd's command has reserved the most that its puts can copy. The
+// store reports what it has written beyond the command's own bytes, unless it has answered a retry from the session.
+func (f *flight) correctReservation(r *kvpb.Response) {
+	f.reservation.AddDeliveries(f.req, r)
+	if w := f.req.GetGeneric(); w.GetOp() == uint32(command.Etcd) && r.GetError() == nil && f.attempts.Doubt == nil {
+		f.reservation.Correct(uint64(len(w.Value) + f.cost.createdBytes))
+	}
 }
 
 // beginQuotaWait handles a write whose quota check has returned guard.ErrMustWait. It waits on a new goroutine. If too

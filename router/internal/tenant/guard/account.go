@@ -31,6 +31,8 @@ type account struct {
 	// auditedAt is the Unix time at which one of these quotas last refused a request. Further refusals in the same
 	// second are not written to the audit log.
 	auditedAt atomic.Int64
+	// checkedEtcd is the ID of the namespace that [Caller.NoteUnmeasuredQuota] has last checked.
+	checkedEtcd atomic.Uint64
 }
 
 // accountsOf creates the quota accounts for a policy. Limits that have not changed keep their usage from the previous

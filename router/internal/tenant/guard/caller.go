@@ -53,6 +53,8 @@ type Caller struct {
 	admitted, hasRecords atomic.Bool
 	// own is set by SelectOwn at the first request.
 	own atomic.Pointer[Caller]
+	// reply is used only by a Caller that serves one call.
+	reply reply
 
 	mu          sync.Mutex // held while the caller's cached permissions (view) are recomputed
 	credentials *access.Credentials

@@ -123,6 +123,20 @@ func (c *Caller) AtQuota() bool {
 	return false
 }
 
+// AtNamespaceQuota reports whether the caller's namespace has reached its own quota of storage, under the present policy.
+func (c *Caller) AtNamespaceQuota() bool {
+	v := c.current()
+	if v.namespace == nil || v.state == nil {
+		return false
+	}
+	a := v.state.accounts[namespaceAccount(v.namespace.Name)]
+	if a == nil || a.data == nil {
+		return false
+	}
+	_, full := a.data.reaches(a.data.limit)
+	return full
+}
+
 // ExceedsQuotaAlone reports whether a write of this size is larger than one of the caller's quotas of storage. It does
 // not block, and is false for a nil Caller.
 func (c *Caller) ExceedsQuotaAlone(bytes int) bool {

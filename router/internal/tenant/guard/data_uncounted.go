@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -52,6 +54,8 @@ type Growth struct {
 	// offsets maps the hash of a key (keyHash) to the highest offset at which SETBIT or SETRANGE writes to its
 	// string.
 	offsets map[uint64]uint64
+	// renames is set if a string may have moved away from its key. The next write at an offset there pads a new one.
+	renames bool
 }
 
 // Add counts the keys and bytes that the writes of a request may add.
@@ -61,7 +65,7 @@ func (g *Growth) Add(r *kvpb.Request, move Move) {
 			g.keys++
 		}
 		if move != NoMove {
-			g.bytes += uint64(len(w.Key))
+			g.addMove(w)
 			continue
 		}
 		g.bytes += uint64(w.MaxAdded())
@@ -74,6 +78,17 @@ func (g *Growth) Add(r *kvpb.Request, move Move) {
 		hash := keyHash(w.Key)
 		g.offsets[hash] = max(g.offsets[hash], uint64(w.Offset()))
 	}
+}
+
+func (g *Growth) addMove(w *write.Write) {
+	g.bytes += uint64(len(w.Key))
+	if w.Op == command.Collection && slices.Contains([]collection.Type{collection.List, collection.Set}, collection.CodeOf(w.Value).Type()) {
+		return // Queues move their elements all the time.
+	}
+	for _, offset := range g.offsets {
+		g.bytes += offset
+	}
+	g.offsets, g.renames = nil, true
 }
 
 // AddSparse is like Add for a request that edits a bitmap, which stores no zeros before the offset.
@@ -209,6 +224,18 @@ func (r *Reservation) AddDeliveries(req *kvpb.Request, response *kvpb.Response) 
 	}
 }
 
+// Correct replaces an upper bound by the bytes that the write has stored. Call it before Settle.
+func (r *Reservation) Correct(bytes uint64) {
+	if r == nil {
+		return
+	}
+	for i := range r.parts {
+		p := &r.parts[i]
+		p.quota.correct(p.bytes, bytes, uint64(r.caller.guard.routers.Load()))
+		p.bytes = bytes
+	}
+}
+
 // Settle ends the reservation. Call it when its writes have ended, whether or not they took effect. The next
 // measurement of the quota's usage then replaces the reserved amount. Further calls do nothing.
 func (r *Reservation) Settle() {
@@ -258,6 +285,9 @@ func (q *dataQuota) reserve(g *Growth, routers uint64) (bytes uint64, ok bool) {
 	u := &q.uncounted
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if g.renames {
+		clear(u.lengths)
+	}
 	if u.bytes < q.allowance(routers) {
 		bytes, ok = g.bytes+u.extend(g.offsets), true
 	}
@@ -269,6 +299,13 @@ func (q *dataQuota) addUnasked(bytes, routers uint64) {
 	q.uncounted.mu.Lock()
 	defer q.uncounted.mu.Unlock()
 	q.add(bytes, routers)
+}
+
+func (q *dataQuota) correct(reserved, stored, routers uint64) {
+	q.uncounted.mu.Lock()
+	defer q.uncounted.mu.Unlock()
+	q.uncounted.bytes -= reserved
+	q.add(stored, routers)
 }
 
 // add counts bytes against the router's allowance. Once half of the allowance is used, add requests a new measurement.

@@ -33,6 +33,7 @@
 //	how long logins are remembered; tickets         logins.go
 //	the cost of password hashes; how many may wait  internal/security/access/secret.go; authenticator.go there
 //	quotas of requests and bytes                    rates.go
+//	what they allow to renewals; to large replies   rates_renewal.go; rates_reply.go
 //	what a quota of keys or storage refuses         data.go; shard/write/growth.go
 //	when their data is counted; waits for a count   data_schedule.go; data_rounds.go
 //	how their data is counted                       data_count.go

@@ -29,6 +29,11 @@ const (
 	// maxDebt is the longest time for which a rate quota refuses requests. A large response can overdraw the quota,
 	// and requests are then refused until the excess is paid off.
 	maxDebt = time.Minute
+	// A [reply] is large if it has more than minLargeReply bytes, and more than 1/largeReplyPart of a second's quota.
+	minLargeReply, largeReplyPart = 4 << 10, 10
+	// Each router lets a user renew leases and locks at renewalBytesPerSecond, whatever its quotas. A renewal counts renewalBytes
+	// and its messages, which allows for over 5,000 a second.
+	renewalBytesPerSecond, renewalBytes = 2 << 20, 256
 )
 
 // When a quota refuses a request, load reports show the quota's owner as "throttled". throttledFor is how long that

@@ -13,9 +13,14 @@ import (
 // bucket is a token bucket whose balance can become negative. A response is paid for after its request was admitted,
 // and may cost more tokens than are left. A large batch may even cost more than a full bucket holds. A nil bucket has
 // no limit.
+//
+// A large [reply] is only booked: it moves paidAt, for which other large replies wait, and not fullAt, which refuses calls.
+// While fullAt is behind, each call moves it by twice its cost. So calls keep half of the rate beside any replies, the replies
+// keep the other half beside any calls, and together they stay within it.
 type bucket struct {
 	perSecond uint64       // the allowed rate for all routers together
 	fullAt    atomic.Int64 // when the bucket will be full again, in terms of Guard.uptime
+	paidAt    atomic.Int64 // the same, with what has only been booked
 
 	part  atomic.Uint64 // the fraction of perSecond that this router allows, as the bits of a float64
 	spent atomic.Int64  // tokens spent since bucket.measure last ran
@@ -33,6 +38,13 @@ func (b *bucket) withRate(perSecond uint64) *bucket {
 	return &bucket{perSecond: perSecond}
 }
 
+// wholeBucket returns a bucket that is not shared with other routers.
+func wholeBucket(perSecond uint64) *bucket {
+	b := &bucket{perSecond: perSecond}
+	b.part.Store(math.Float64bits(1))
+	return b
+}
+
 // A token bucket refuses requests while it is overdrawn. debt returns how much longer that will last, or zero if the
 // bucket admits requests now.
 func (b *bucket) debt(now time.Duration) time.Duration {
@@ -42,16 +54,35 @@ func (b *bucket) debt(now time.Duration) time.Duration {
 	return max(0, time.Duration(b.fullAt.Load())-now-burst+1)
 }
 
+// backlog is like debt, but includes what has only been booked.
+func (b *bucket) backlog(now time.Duration) time.Duration {
+	if b == nil {
+		return 0
+	}
+	return max(0, time.Duration(b.paidAt.Load())-now-burst+1)
+}
+
 func (b *bucket) spend(now time.Duration, amount int64) {
 	if b == nil || amount == 0 {
 		return
 	}
+	cost := b.book(now, amount)
+	for {
+		old := b.fullAt.Load()
+		if b.fullAt.CompareAndSwap(old, min(max(old, int64(now))+2*int64(cost), b.paidAt.Load())) {
+			return
+		}
+	}
+}
+
+// book returns the time that the amount takes at this router's rate.
+func (b *bucket) book(now time.Duration, amount int64) time.Duration {
 	b.spent.Add(amount)
 	cost := time.Duration(min(float64(amount)*float64(time.Second)/b.allowedPerSecond(), float64(maxDebt)))
 	for {
-		old := b.fullAt.Load()
-		if b.fullAt.CompareAndSwap(old, int64(min(max(time.Duration(old), now)+cost, now+maxDebt))) {
-			return
+		old := b.paidAt.Load()
+		if b.paidAt.CompareAndSwap(old, int64(min(max(time.Duration(old), now)+cost, now+maxDebt))) {
+			return cost
 		}
 	}
 }
@@ -70,7 +101,7 @@ func (b *bucket) measure(now, elapsed time.Duration) float64 {
 	latest := float64(b.spent.Swap(0)) / float64(b.perSecond) / elapsed.Seconds()
 	weight := 1 - math.Exp(-elapsed.Seconds()/usageMemory.Seconds())
 	b.usage += weight * (latest - b.usage)
-	if b.debt(now) > 0 {
+	if b.backlog(now) > 0 {
 		return max(b.usage, b.allowedPart())
 	}
 	if b.usage < minUsage {
@@ -101,27 +132,48 @@ func (c *Caller) Metered() bool {
 // call with n keys counts as max(1, n) requests. The callback returns the call's name and size, and runs only if a
 // quota applies.
 func (c *Caller) Charge(measure func() (action string, keys, bytes int)) *kvpb.ErrorDetail {
+	return c.ChargeCall(func() (string, int, int, bool) {
+		action, keys, bytes := measure()
+		return action, keys, bytes, false
+	})
+}
+
+// ChargeCall is like [Caller.Charge] for a call that may renew a lease or a lock.
+func (c *Caller) ChargeCall(measure func() (action string, keys, bytes int, isRenewal bool)) *kvpb.ErrorDetail {
 	v := c.current()
 	if len(v.accounts) == 0 {
 		return nil
 	}
-	action, keys, bytes := measure()
-	now := c.guard.uptime()
-	for _, a := range v.accounts {
+	action, keys, bytes, isRenewal := measure()
+	k := check{view: v, caller: c, action: action}
+	if isRenewal {
+		return k.chargeRenewal(c.guard.uptime(), keys, bytes)
+	}
+	return k.chargeCall(c.guard.uptime(), keys, bytes)
+}
+
+func (k check) chargeCall(now time.Duration, keys, bytes int) *kvpb.ErrorDetail {
+	for _, a := range k.accounts {
 		b, unit := a.requests, "requests"
 		if a.bytes.debt(now) > b.debt(now) {
 			b, unit = a.bytes, "bytes"
 		}
 		if debt := b.debt(now); debt > 0 {
-			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s is over its quota of %d %s per second%s: send less, or raise the quota",
-				a.owner, b.perSecond, unit, b.explainPart())
-			d.RetryAfterMs = uint32(debt.Milliseconds()) + 1
-			return check{view: v, caller: c, action: action}.overQuota(a, causeRate, "", d)
+			return k.overRate(a, b, unit, debt)
 		}
 	}
-	c.ChargeMore(max(1, keys), bytes)
+	k.caller.ChargeMore(max(1, keys), bytes)
 	return nil
 }
+
+func (k check) overRate(a *account, b *bucket, unit string, wait time.Duration) *kvpb.ErrorDetail {
+	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s is over its quota of %d %s per second%s: send less, or raise the quota",
+		a.owner, b.perSecond, unit, b.explainPart())
+	d.RetryAfterMs = retryAfterMs(wait)
+	return k.overQuota(a, causeRate, "", d)
+}
+
+func retryAfterMs(wait time.Duration) uint32 { return uint32(wait.Milliseconds()) + 1 }
 
 // ChargeResponse counts the bytes of a response against the caller's rate quotas. It does not block.
 func (c *Caller) ChargeResponse(bytes int) { c.ChargeMore(0, bytes) }
