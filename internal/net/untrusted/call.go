@@ -81,22 +81,23 @@ func (c *charge) tryAcquire(n int, sparing bool) bool {
 	return c.budget.TryAcquire(n)
 }
 
-func (c *charge) release() {
+// shrinkTo releases all but n bytes.
+func (c *charge) shrinkTo(n int) {
 	if c.share != nil {
-		c.budget.ReleaseFor(c.share, c.bytes)
+		c.budget.ReleaseFor(c.share, c.bytes-n)
 	} else {
-		c.budget.Release(c.bytes)
+		c.budget.Release(c.bytes - n)
 	}
-	c.bytes = 0
+	c.bytes = n
 }
 
 func newCall(g *Gate) *call {
 	c := &call{gate: g}
 	c.receiveUnary = func(request any) error {
-		// c.receive reserves memory while it reads and decodes the request. Release that memory afterwards, because
-		// the server's handler counts the decoded request against its own limits.
-		defer c.releaseMessage()
-		return c.receive(request)
+		c.overhead = 0
+		err := c.receive(request)
+		c.shrinkMessageTo(budget.Cost(c.overhead)) // The handler counts the request's bytes against its own limits.
+		return err
 	}
 	c.timer = time.AfterFunc(time.Hour, c.expire)
 	c.timer.Stop()
@@ -146,7 +147,7 @@ func (c *call) selectBudgets(trust Trust) {
 		}
 	}
 	c.mu.Lock()
-	c.own.release()
+	c.own.shrinkTo(0)
 	c.own, c.messages = own, messages
 	c.mu.Unlock()
 }
@@ -171,18 +172,18 @@ func (c *call) acquire(to *charge, n int, sparing bool) bool {
 	return ok
 }
 
-func (c *call) releaseMessage() {
+func (c *call) shrinkMessageTo(n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.messages.release()
+	c.messages.shrinkTo(n)
 }
 
 func (c *call) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
-	c.own.release()
-	c.messages.release()
+	c.own.shrinkTo(0)
+	c.messages.shrinkTo(0)
 }
 
 // recycle closes a unary call, and returns the struct to the Gate's pool. If the call's timer has fired, the struct
@@ -240,7 +241,7 @@ func (c *call) busy(cause string) error {
 // a text.
 func (c *call) refusal(d *kvpb.ErrorDetail) error {
 	if refuse := c.gate.config.Refuse; refuse != nil {
-		return refuse(d, c.manyMessages)
+		return refuse(d, c.manyMessages || c.trust == Unknown)
 	}
 	err := kvpb.Error(d)
 	if c.manyMessages {

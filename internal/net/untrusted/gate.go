@@ -7,7 +7,8 @@
 //
 //  1. It identifies the caller by the headers, and reserves memory for the open call (call.go).
 //  2. It reads each message in parts. For each part it reserves memory and sets a deadline (receive.go).
-//  3. It estimates and reserves the memory that decoding will take (measure.go).
+//  3. It estimates and reserves the memory that decoding will take (measure.go). That stays reserved while the handler
+//     has the request, because the handler's own limits count the request's bytes.
 package untrusted
 
 import (
@@ -54,8 +55,9 @@ type Config struct {
 	SharesOf func(context.Context) *Shares
 	// MaxMessageBytes bounds one message. Default callstream.MaxMessageBytes.
 	MaxMessageBytes int
-	// Refuse, if not nil, words the Gate's refusals for a protocol with errors of its own.
-	Refuse func(d *kvpb.ErrorDetail, manyMessages bool) error
+	// Refuse, if not nil, words the Gate's refusals for a protocol with errors of its own. "ofStream" is set for a stream of
+	// requests, and for a caller without credentials, which may be logging in to open one.
+	Refuse func(d *kvpb.ErrorDetail, ofStream bool) error
 	// Inspect, if not nil, can refuse an encoded message before it is measured and decoded into the request.
 	Inspect func(wire []byte, request any) error
 	// Timeout bounds the wait for the next 64 KiB of a message. Default 30 s.
@@ -71,6 +73,7 @@ type Config struct {
 type Gate struct {
 	config         Config
 	users, unknown budgets
+	shapes         shapes
 	unaryCalls     sync.Pool // a pool of *call, so that the Gate allocates nothing for a unary call
 }
 

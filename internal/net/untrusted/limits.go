@@ -1,5 +1,7 @@
 package untrusted
 
+import "github.com/miruvor/miruvor/internal/budget"
+
 // The sizes that bound the memory of open calls (gate.go).
 const (
 	// MaxHeaderBytes bounds the metadata of a call. Headers are compressed. With gRPC's default limit, a client could
@@ -18,9 +20,6 @@ const (
 	// maxOverhead limits how many bytes a request may grow by when it is decoded. It is enough for a request that
 	// carries the largest access policy.
 	maxOverhead = 12 << 20
-	// partOverhead limits the memory for decoding a batch of requests. Requests grow when they are decoded, so a
-	// large batch is decoded in parts. A part ends once its requests have grown by this many bytes in total.
-	partOverhead = 1 << 20
 	// These are the estimated bytes that decoding adds for a nested message, a list element and a packed number.
 	messageOverhead = 128
 	elementOverhead = 24
@@ -35,10 +34,9 @@ const (
 	// Each HTTP/2 frame of a message occupies a buffer of its own, which wastes memory if the frames are small. So if
 	// one read returns more than maxPartFrames frames, the frames are copied into a single buffer.
 	maxPartFrames = 8
-	// unmeasuredBytes is the size up to which an authenticated user's message is decoded at once. For any other
-	// message, the server first estimates how much memory decoding will take. Skipping the estimate keeps small
-	// requests fast.
-	unmeasuredBytes = 256 << 10
+	// unmeasuredBytes is the size up to which a message is decoded without an estimate of its growth. It would need no
+	// reservation even if it had only empty nested messages, of two bytes each.
+	unmeasuredBytes = 2 * budget.FreeBytes / messageOverhead
 	// quietBytes is how much an unidentified caller may send on a stream before the server reserves memory for gRPC's
 	// receive buffer. A caller can fill that buffer by sending requests and never reading the responses. The buffer
 	// holds up to one flow-control window.

@@ -67,7 +67,8 @@ func (c *call) nextMessage() error {
 }
 
 func (c *call) nextOfMany() error {
-	c.releaseMessage()
+	c.overhead = 0
+	c.shrinkMessageTo(0)
 	defer c.stopTimer()
 	if c.trust == Unknown {
 		c.idle.Store(true)
@@ -199,8 +200,7 @@ func (c *call) decompress(frames mem.BufferSlice) error {
 // decode unmarshals the received message. If the message is a large batch, each invocation unmarshals only the next
 // part.
 //
-// A message grows when it is decoded. If it is large or the caller is unidentified, decode first reserves that extra
-// memory.
+// A message grows when it is decoded. decode first reserves that extra memory.
 func (c *call) decode(request any) error {
 	wire, size := c.rest, c.message.Len()
 	if inspect := c.gate.config.Inspect; inspect != nil {
@@ -208,18 +208,15 @@ func (c *call) decode(request any) error {
 			return err
 		}
 	}
-	if c.trust == Unknown || size > unmeasuredBytes {
-		if len(wire) == size {
-			c.overhead = 0
-		}
-		length, overhead := measure(wire, request.(proto.Message))
+	if size > unmeasuredBytes {
+		length, overhead := c.gate.shapes.measure(wire, request.(proto.Message))
 		if overhead > maxOverhead {
 			return c.refusal(redislimit.Request.Detail("the request is malformed or has too many fields: send less at once"))
 		}
 		// Reserve the extra memory that decoding this part of the message needs. The message's earlier parts have
 		// already reserved c.overhead bytes for decoding. Reuse those bytes, and acquire only the difference.
 		overhead = max(overhead, c.overhead)
-		if err := c.grow(budget.Cost(overhead)-budget.Cost(c.overhead), size); err != nil {
+		if err := c.grow(budget.Cost(overhead)-budget.Cost(c.overhead), size+overhead); err != nil {
 			return err
 		}
 		wire, c.overhead = wire[:length], overhead
