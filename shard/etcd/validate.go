@@ -1,6 +1,10 @@
 package etcd
 
-import "slices"
+import (
+	"bytes"
+	"slices"
+	"sort"
+)
 
 // Validate returns the [Refusal] of a command that is wrong whatever the records hold, or nil.
 func (c *Command) Validate() error {
@@ -101,7 +105,8 @@ func (t *Txn) HasDuplicates() bool {
 
 // writeSet holds what a branch may write.
 type writeSet struct {
-	puts    map[string]bool
+	puts map[string]bool
+	// deletes are in order, and neither overlap nor touch. Each has an end.
 	deletes []Span
 }
 
@@ -109,7 +114,7 @@ type writeSet struct {
 func writesOf(ops []Op) (w writeSet, ok bool) {
 	for i := range ops {
 		if ops[i].Kind == Delete && !ops[i].isOpen() {
-			w.deletes = append(w.deletes, ops[i].Span)
+			w.addDelete(ops[i].Span)
 		}
 	}
 	for i := range ops {
@@ -141,12 +146,37 @@ func (w *writeSet) addNested(t *Txn) bool {
 			}
 		}
 	}
-	w.deletes = append(append(w.deletes, then.deletes...), otherwise.deletes...)
+	for _, s := range slices.Concat(then.deletes, otherwise.deletes) {
+		w.addDelete(s)
+	}
 	return true
 }
 
+func (w *writeSet) addDelete(s Span) {
+	if s.IsPoint() {
+		s.End = append(slices.Clip(s.Key), 0)
+	}
+	if bytes.Compare(s.Key, s.End) >= 0 {
+		return
+	}
+	from := sort.Search(len(w.deletes), func(i int) bool { return bytes.Compare(w.deletes[i].End, s.Key) >= 0 })
+	to := w.deletesUpTo(s.End)
+	if from < to && bytes.Compare(w.deletes[from].Key, s.Key) < 0 {
+		s.Key = w.deletes[from].Key
+	}
+	if from < to && bytes.Compare(w.deletes[to-1].End, s.End) > 0 {
+		s.End = w.deletes[to-1].End
+	}
+	w.deletes = slices.Replace(w.deletes, from, to, s)
+}
+
+// deletesUpTo counts the deletions that start at or before a key.
+func (w *writeSet) deletesUpTo(key []byte) int {
+	return sort.Search(len(w.deletes), func(i int) bool { return bytes.Compare(w.deletes[i].Key, key) > 0 })
+}
+
 func (w *writeSet) addPut(key []byte) bool {
-	if w.puts[string(key)] || slices.ContainsFunc(w.deletes, func(s Span) bool { return s.Contains(key) }) {
+	if n := w.deletesUpTo(key); w.puts[string(key)] || (n > 0 && w.deletes[n-1].Contains(key)) {
 		return false
 	}
 	if w.puts == nil {

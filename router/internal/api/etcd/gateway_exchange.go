@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -55,7 +56,8 @@ func (x *exchange) readBody(r *http.Request, limit int) error {
 		return rpctypes.ErrGRPCRequestTooLarge
 	}
 	var body bytes.Buffer
-	for size, more := 0, r.Body != http.NoBody; more; {
+	objects := 0
+	for more := r.Body != http.NoBody; more; {
 		_ = x.control.SetReadDeadline(time.Now().Add(partTimeout)) // fails only if the connection is closed
 		x.extendDeadline()
 		n, err := io.CopyN(&body, r.Body, int64(min(partBytes, limit+1)))
@@ -66,7 +68,11 @@ func (x *exchange) readBody(r *http.Request, limit int) error {
 			return rpctypes.ErrGRPCRequestTooLarge
 		}
 		// The body is held as it came, by the decoder, and decoded. A list can also have millions of empty objects.
-		size += 4*int(n) + objectBytes*bytes.Count(body.Bytes()[body.Len()-int(n):], []byte("{"))
+		objects += bytes.Count(body.Bytes()[body.Len()-int(n):], []byte("{"))
+		if objects > 1+2*MostTxnOps && strings.HasSuffix(r.URL.Path, "/kv/txn") { // An operation has two.
+			return rpctypes.ErrGRPCTooManyOps
+		}
+		size := 4*body.Len() + objectBytes*objects
 		if size > x.gateway.bodies.LargestShare() {
 			return rpctypes.ErrGRPCRequestTooLarge
 		}

@@ -45,20 +45,27 @@ func checkDelete(r *pb.DeleteRangeRequest) error {
 	return nil
 }
 
-// checkDepth sees a gRPC request before it is decoded, because the decoder recurses without a limit. Only a Txn can nest.
-func checkDepth(wire []byte, request any) error {
+// checkEncoded sees a gRPC request before it is decoded. The decoder recurses without a limit, and a Txn with too many
+// parts should not take their memory only to be refused.
+func (s *Server) checkEncoded(wire []byte, request any) error {
 	if _, nests := request.(*pb.TxnRequest); !nests {
 		return nil
 	}
-	return checkLevel(wire, 0)
+	walk := txnWalk{maxOps: s.config.MaxTxnOps}
+	return walk.check(wire, 0)
 }
 
-// checkLevel walks a TxnRequest at an even level, and a RequestOp at an odd one.
-func checkLevel(wire []byte, level int) error {
-	const success, failure, requestTxn = 2, 3, 4 // the numbers of the fields
+// txnWalk counts the comparisons and operations of an encoded Txn.
+type txnWalk struct{ maxOps, parts int }
+
+// check walks a TxnRequest at an even level, and a RequestOp at an odd one. It applies maxOps only to the outermost Txn,
+// because etcd reports the errors of earlier operations before those of a nested one.
+func (w *txnWalk) check(wire []byte, level int) error {
+	const compare, failure, requestTxn = 1, 3, 4 // the numbers of the fields; success lies between the first two
 	if level == 2*core.MaxDepth {
 		return rpctypes.ErrGRPCTooManyOps
 	}
+	var lengths [failure + 1]int
 	for len(wire) > 0 {
 		number, kind, tagSize := protowire.ConsumeTag(wire)
 		size := -1
@@ -68,10 +75,18 @@ func checkLevel(wire []byte, level int) error {
 		if size < 0 {
 			return status.Error(codes.InvalidArgument, "miruvor: the request is malformed: send a TxnRequest")
 		}
-		inTxn := level%2 == 0
-		if kind == protowire.BytesType && ((inTxn && (number == success || number == failure)) || (!inTxn && number == requestTxn)) {
+		inTxn, isMessage := level%2 == 0, kind == protowire.BytesType
+		isPart := inTxn && isMessage && number <= failure
+		if isPart {
+			w.parts++
+			lengths[number]++
+			if w.parts > core.MaxOps || (level == 0 && lengths[number] > w.maxOps) {
+				return rpctypes.ErrGRPCTooManyOps
+			}
+		}
+		if (isPart && number != compare) || (!inTxn && isMessage && number == requestTxn) {
 			nested, _ := protowire.ConsumeBytes(wire[tagSize:])
-			if err := checkLevel(nested, level+1); err != nil {
+			if err := w.check(nested, level+1); err != nil {
 				return err
 			}
 		}

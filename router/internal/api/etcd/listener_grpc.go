@@ -44,10 +44,10 @@ func (s *Server) newGate(methods []method) *untrusted.Gate {
 		MaxCalls: int64(s.config.MaxClients+memory.WatchStreams(s.config.MaxWatches, s.config.WatchBufferBytes)) +
 			s.config.MaxReceivingBytes/untrusted.CallBytes,
 		MaxBytes: s.config.MaxReceivingBytes, MaxMessageBytes: s.config.MaxRequestBytes + messageSlackBytes,
-		Inspect:  checkDepth,
+		Inspect:  s.checkEncoded,
 		SharesOf: func(ctx context.Context) *untrusted.Shares { return &s.sharesOf(ctx).receiving },
-		Refuse: func(d *kvpb.ErrorDetail, manyMessages bool) error {
-			if manyMessages && d.Reason == kvpb.Reason_REASON_BUSY {
+		Refuse: func(d *kvpb.ErrorDetail, ofStream bool) error {
+			if ofStream && d.Reason == kvpb.Reason_REASON_BUSY {
 				return openLater(d.Message)
 			}
 			return toEtcd(kvpb.Error(d))

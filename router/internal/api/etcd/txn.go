@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -16,14 +17,22 @@ func (k kvService) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse
 	if err := checkTxn(req, k.config.MaxTxnOps); err != nil {
 		return nil, err
 	}
-	ops, writes := survey(req)
-	ctx, sp, done, err := k.admit(ctx, call{name: "txn", keys: ops, bytes: proto.Size(req), request: req})
+	size := survey(req)
+	if size.scans > maxTxnScans {
+		return nil, rpctypes.ErrGRPCTooManyOps
+	}
+	ctx, sp, done, err := k.admit(ctx, call{name: "txn", keys: size.ops, bytes: proto.Size(req), request: req})
 	if err != nil {
 		return nil, err
 	}
 	defer done()
+	held := budget.Cost(size.parts * txnPartBytes)
+	if err := k.awaitHeld(ctx, &sp.shares, held); err != nil {
+		return nil, err
+	}
+	defer k.config.Calls.Held.ReleaseFor(&sp.held, held)
 	run := sp.readTxn
-	if writes {
+	if size.writes {
 		run = sp.writeTxn
 	}
 	response, revision, err := run(ctx, req, &core.Command{Kind: core.Transact, Txn: txnOf(req)})
@@ -32,22 +41,6 @@ func (k kvService) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse
 	}
 	response.Header = k.header(sp, revision)
 	return response, nil
-}
-
-// survey returns the most operations that a Txn can run, and whether any of its branches writes.
-func survey(req *pb.TxnRequest) (most int, writes bool) {
-	for _, branch := range [...][]*pb.RequestOp{req.GetSuccess(), req.GetFailure()} {
-		sum := 0
-		for _, op := range branch {
-			ops, write := 1, op.GetRequestRange() == nil
-			if nested := op.GetRequestTxn(); nested != nil {
-				ops, write = survey(nested)
-			}
-			sum, writes = sum+ops, writes || write
-		}
-		most = max(most, sum)
-	}
-	return most, writes
 }
 
 // txnOf translates a Txn that has passed checkTxn. The result shares its bytes.
@@ -124,9 +117,10 @@ func (s *space) readTxn(ctx context.Context, req *pb.TxnRequest, command *core.C
 	if err := command.Validate(); err != nil {
 		return nil, 0, toEtcd(err)
 	}
-	err = s.read(ctx, appendPoints(nil, req), func(r *reader) error {
+	points := appendPoints(nil, req)
+	err = s.read(ctx, points, func(r *reader) error {
 		out := core.Outcome{Revision: r.head.Revision}
-		if err := r.choose(&command.Txn, &out); err != nil {
+		if err := r.choose(&command.Txn, &out, &lookahead{points}); err != nil {
 			return err
 		}
 		root, err := command.Txn.Steps(&out)
@@ -156,9 +150,12 @@ func appendPoints(keys [][]byte, req *pb.TxnRequest) [][]byte {
 }
 
 // choose adds the branches that a Txn takes to the outcome, and checks the revisions of their reads.
-func (r *reader) choose(t *core.Txn, out *core.Outcome) (err error) {
+func (r *reader) choose(t *core.Txn, out *core.Outcome, ahead *lookahead) (err error) {
 	ops, succeeded := t.Then, true
 	for i := 0; i < len(t.If) && succeeded; i++ {
+		if err := ahead.prefetch(r, t.If[i].Span); err != nil {
+			return err
+		}
 		if succeeded, err = r.compare(&t.If[i]); err != nil {
 			return err
 		}
@@ -170,7 +167,7 @@ func (r *reader) choose(t *core.Txn, out *core.Outcome) (err error) {
 	for i := 0; i < len(ops) && err == nil; i++ {
 		switch op := &ops[i]; {
 		case op.Kind == core.Nested:
-			err = r.choose(op.Txn, out)
+			err = r.choose(op.Txn, out, ahead)
 		case op.Revision > r.head.Revision:
 			err = rpctypes.ErrGRPCFutureRev
 		case op.Revision != 0 && r.head.isCompacted(op.Revision):
@@ -202,9 +199,14 @@ func (r *reader) compare(c *core.Compare) (bool, error) {
 
 // results builds the response of a Txn that has run. The reads complete it.
 type results struct {
-	reads []func(*reader) error
+	reads []plannedRead
 	// keys are the single keys that they read.
 	keys [][]byte
+}
+
+type plannedRead struct {
+	span core.Span
+	run  func(*reader) error
 }
 
 func (x *results) txn(req *pb.TxnRequest, step *core.Step) *pb.TxnResponse {
@@ -248,29 +250,33 @@ func (x *results) op(op *pb.RequestOp, step *core.Step) *pb.ResponseOp {
 // plan adds a read of what a step has seen. The response still lacks its values when "use" gets it.
 func (x *results) plan(req *pb.RangeRequest, step *core.Step, use func(*pb.RangeResponse)) {
 	x.keys = appendPoint(x.keys, req.Key, req.RangeEnd)
-	x.reads = append(x.reads, func(r *reader) error {
+	x.reads = append(x.reads, plannedRead{core.Span{Key: req.Key, End: req.RangeEnd}, func(r *reader) error {
 		found, err := r.rangeAt(req, step.At)
 		if err == nil {
 			use(found)
 		}
 		return err
-	})
+	}})
 }
 
 func (x *results) planPrevious(key []byte, step *core.Step, result *pb.PutResponse) {
 	x.keys = append(x.keys, key)
-	x.reads = append(x.reads, func(r *reader) error {
+	x.reads = append(x.reads, plannedRead{core.Span{Key: key}, func(r *reader) error {
 		found, err := r.rangeAt(&pb.RangeRequest{Key: key}, step.At)
 		if err == nil && found.Count > 0 {
 			r.places[len(r.places)-1] = &result.PrevKv
 		}
 		return err
-	})
+	}})
 }
 
 func (x *results) read(r *reader) error {
+	ahead := lookahead{x.keys}
 	for _, read := range x.reads {
-		if err := read(r); err != nil {
+		if err := ahead.prefetch(r, read.span); err != nil {
+			return err
+		}
+		if err := read.run(r); err != nil {
 			return err
 		}
 	}
