@@ -14,21 +14,21 @@ import (
 // Answers queues the responses of one stream and limits the stream's calls in flight.
 //
 // Invariant: "used" counts the calls that have been read and whose answers have not been sent. "bytes" is the size of
-// these calls and of their answers.
+// these calls and of their answers, and "partSlots" the further slots of the backlog that their operations take.
 type Answers struct {
 	ctx    context.Context
 	server *Serving
 	wake   chan struct{}
 
-	mu     sync.Mutex
-	room   *sync.Cond // wakes the stream's reader when the calls or bytes in flight decrease
-	used   int
-	bytes  int
-	slots  backlog
-	ready  []answer
-	ended  bool // the caller will send no more calls
-	closed bool // the server will send no more answers
-	err    error
+	mu              sync.Mutex
+	room            *sync.Cond // wakes the stream's reader when the calls or bytes in flight decrease
+	used, partSlots int
+	bytes           int
+	slots           backlog
+	ready           []answer
+	ended           bool // the caller will send no more calls
+	closed          bool // the server will send no more answers
+	err             error
 
 	// Only the goroutine that writes the answers uses the fields below.
 	sender   []answer
@@ -45,6 +45,18 @@ type answer struct {
 	slots   int
 	bytes   int     // the size of the call plus that of the answer
 	account Account // notified once the response has been sent or dropped; may be nil
+	parts   int     // the operations of the call
+}
+
+// Size is what a stream has reserved for a call: the length of its encoding, and the result of Serving.Parts.
+type Size struct{ Bytes, Parts int }
+
+// SizeOf must be called before the server changes the call.
+func (a *Answers) SizeOf(call *kvpb.Request) Size {
+	if a.server.Parts == nil {
+		return Size{Bytes: call.SizeVT()}
+	}
+	return Size{call.SizeVT(), a.server.Parts(call)}
 }
 
 // Account is notified when the stream no longer holds a response, so that the server can stop counting the response's
@@ -71,8 +83,8 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for n < len(calls) {
-		bytes := calls[n].SizeVT()
-		for a.ctx.Err() == nil && (a.used >= a.server.MaxInflight || (a.used > 0 && a.bytes+bytes > maxStreamBytes) || !a.slots.grow(a.used+1)) {
+		size := a.SizeOf(calls[n])
+		for a.ctx.Err() == nil && !a.makeRoom(size) {
 			if n > 0 {
 				return n
 			}
@@ -82,10 +94,18 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 			return 0
 		}
 		a.used++
-		a.bytes += bytes
+		a.bytes += size.Bytes
+		a.partSlots += size.Parts / partsPerSlot
 		n++
 	}
 	return n
+}
+
+func (a *Answers) makeRoom(size Size) bool {
+	if a.used >= a.server.MaxInflight || (a.used > 0 && a.bytes+size.Bytes > maxStreamBytes) {
+		return false
+	}
+	return a.slots.grow(a.used+1+a.partSlots+size.Parts/partsPerSlot, a.used == 0)
 }
 
 // Respond queues a response, and never blocks. The response must carry the ID of its call. callBytes must be the
@@ -97,11 +117,18 @@ func (a *Answers) Respond(callBytes int, response *kvpb.Response) {
 // RespondFor queues a response, like Respond. Once the response has been sent or dropped, account.Sent is called, so
 // that the server can stop counting the response's memory.
 func (a *Answers) RespondFor(account Account, callBytes int, response *kvpb.Response) {
-	x := answer{response, 1, response.SizeVT(), account}
+	a.respond(account, Size{Bytes: callBytes}, response)
+}
+
+// RespondTo is like Respond, for a server that counts the operations of its calls.
+func (a *Answers) RespondTo(call Size, response *kvpb.Response) { a.respond(nil, call, response) }
+
+func (a *Answers) respond(account Account, call Size, response *kvpb.Response) {
+	x := answer{response, 1, response.SizeVT(), account, call.Parts}
 	if x.bytes > maxCallBytes {
 		x = a.replaceOversized(x)
 	}
-	a.push(x, callBytes)
+	a.push(x, call.Bytes)
 }
 
 // replaceOversized returns an error response to send in place of an answer that exceeds the message size limit.
@@ -113,7 +140,7 @@ func (a *Answers) replaceOversized(x answer) answer {
 	d.Kind = kvpb.Kind_KIND_UNKNOWN
 	response := kvpb.ErrorResponse(d)
 	response.Id = x.response.Id
-	return answer{response, x.slots, response.SizeVT(), x.account}
+	return answer{response, x.slots, response.SizeVT(), x.account, x.parts}
 }
 
 // Notify queues an unsolicited message for the client, in the form of a response with ID 0. Notify never blocks. It
@@ -123,14 +150,14 @@ func (a *Answers) Notify(notice *kvpb.Response) bool {
 	full := a.closed || a.bytes > maxStreamBytes
 	a.mu.Unlock()
 	if !full {
-		a.push(answer{notice, 0, notice.SizeVT(), nil}, 0)
+		a.push(answer{response: notice, bytes: notice.SizeVT()}, 0)
 	}
 	return !full
 }
 
 func (a *Answers) goAway(name string) {
 	response := GoAway(name)
-	a.push(answer{response, 0, response.SizeVT(), nil}, 0)
+	a.push(answer{response: response, bytes: response.SizeVT()}, 0)
 }
 
 func (a *Answers) push(x answer, callBytes int) {
@@ -237,8 +264,9 @@ func (a *Answers) release(sent []answer) {
 	for i := range sent {
 		a.used -= sent[i].slots
 		a.bytes -= sent[i].bytes
+		a.partSlots -= sent[i].parts / partsPerSlot
 	}
-	a.slots.shrink(a.used)
+	a.slots.shrink(a.used + a.partSlots)
 	a.room.Signal()
 }
 

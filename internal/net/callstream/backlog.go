@@ -9,6 +9,8 @@ const (
 	// slotBytes is the memory that is reserved for one unanswered call. It covers the call itself, and a small
 	// response. Large responses are counted separately, in Serving.Budget.
 	slotBytes = 2560
+	// A call takes a further slot for every partsPerSlot of its operations, each of which has a result of its own.
+	partsPerSlot = 8
 )
 
 // backlog counts the unanswered calls of one stream against a memory budget. One call holds little memory, but a
@@ -18,20 +20,23 @@ type backlog struct {
 	paid   int
 }
 
-// grow reserves memory for one more unanswered call on the stream, and reports whether it succeeded. The argument is
-// the number of unanswered calls, including the new one. Invoke grow separately for each new call.
-func (b *backlog) grow(slots int) bool {
-	if b.budget == nil || slots <= backlogStep+b.paid {
+// grow reserves memory for one more unanswered call on the stream, and reports whether it succeeded. "slots" includes
+// those of the new call. A stream's only call always succeeds, because no answer would make room for it.
+func (b *backlog) grow(slots int, isOnly bool) bool {
+	lacking := (slots-1)/backlogStep*backlogStep - b.paid
+	switch {
+	case b.budget == nil || lacking <= 0:
 		return true
-	}
-	if !b.budget.TryAcquire(backlogStep * slotBytes) {
+	case isOnly:
+		b.budget.ForceAcquire(lacking * slotBytes)
+	case !b.budget.TryAcquire(lacking * slotBytes):
 		return false
 	}
-	b.paid += backlogStep
+	b.paid += lacking
 	return true
 }
 
-// shrink returns memory to the budget, and keeps only enough for the given number of unanswered calls.
+// shrink returns memory to the budget, and keeps only enough for the given number of slots.
 func (b *backlog) shrink(slots int) {
 	needed := min(b.paid, slots/backlogStep*backlogStep)
 	b.budget.Release((b.paid - needed) * slotBytes)

@@ -27,6 +27,8 @@ type Serving struct {
 	// Backlog, if not nil, bounds the memory of the unanswered calls of all streams together. The first few calls of
 	// each stream are exempt. While this budget is full, a stream must answer earlier calls before it reads more.
 	Backlog *budget.Budget
+	// Parts, if not nil, counts the operations of a call for Backlog. The server must then answer with Answers.RespondTo.
+	Parts func(*kvpb.Request) int
 	// Stopping is closed when the process stops.
 	Stopping <-chan struct{}
 	// Abort may be nil. Closing this channel ends the stream with an error, and the unanswered calls get the outcome

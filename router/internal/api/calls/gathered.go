@@ -47,12 +47,19 @@ type Gathering struct {
 	exempt, ended bool
 }
 
-// Admit charges n bytes of a shard's response to the shared memory limit, and returns the response. If the bytes do
-// not fit, g is exempted from the limit. Only one Gathering at a time can be exempt. If another already is, Admit
-// returns an error response instead.
+// Admit reserves n bytes for a shard's response, and returns the response, or the refusal in its place.
 func (g *Gathering) Admit(r *kvpb.Response, n int) *kvpb.Response {
+	if d := g.Reserve(n); d != nil {
+		return kvpb.ErrorResponse(d)
+	}
+	return r
+}
+
+// Reserve charges n bytes to the shared memory limit. If they do not fit, g is exempted from the limit. Only one
+// Gathering at a time can be exempt. If another already is, Reserve returns a refusal.
+func (g *Gathering) Reserve(n int) *kvpb.ErrorDetail {
 	if n == 0 {
-		return r
+		return nil
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -63,10 +70,10 @@ func (g *Gathering) Admit(r *kvpb.Response, n int) *kvpb.Response {
 	case l.exempting.CompareAndSwap(false, true):
 		g.exempt = true
 	default:
-		return kvpb.ErrorResponse(l.dispatcher.Reject(dispatch.CauseUnreadResponses, dispatch.SlowRetryMS,
-			"scans and batches hold %d MiB of values, this router's maximum%s: run fewer at once", l.budget.Limit()>>20, l.budget.Explain()))
+		return l.dispatcher.Reject(dispatch.CauseUnreadResponses, dispatch.SlowRetryMS,
+			"scans and batches hold %d MiB of values, this router's maximum%s: run fewer at once", l.budget.Limit()>>20, l.budget.Explain())
 	}
-	return r
+	return nil
 }
 
 // Release stops counting n bytes against the memory limit. It undoes an earlier call of Admit.

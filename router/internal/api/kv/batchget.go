@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -79,6 +80,9 @@ func (s *Service) getEach(ctx context.Context, r *kvpb.BatchGetRequest, start st
 	b := &batch{answers: make([]*kvpb.BatchGetAnswer, len(r.Keys)), enough: enough, complete: make(chan struct{})}
 	b.missing.Store(int64(len(r.Keys)))
 	b.held = s.config.Gathered.Begin()
+	if d := b.held.Reserve(budget.Cost(len(r.Keys) * answerBytes)); d != nil {
+		return nil, kvpb.Error(d)
+	}
 	b.omitStrings = r.OmitValues && r.WithPieces
 	deadline := s.calls.Deadline(ctx)
 	for i, key := range r.Keys {

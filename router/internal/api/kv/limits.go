@@ -24,3 +24,6 @@ const LongSendTimeout = 5 * time.Minute
 
 // maxRenewedCuts bounds the cuts that [renewals] remembers. Beyond it, they are renewed more often.
 const maxRenewedCuts = 1 << 14
+
+// answerBytes is the memory of one key's answer or refusal, without a value, while a BatchGet waits for its other keys.
+const answerBytes = 320

@@ -9,7 +9,13 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-const maxOperations = 1024
+const (
+	maxOperations = 1024
+	// objectBytes is the memory that an operation or a comparison takes when it is parsed, together with its answer.
+	objectBytes = 512
+	// maxObjects is more than a parser accepts. A transaction may have maxOperations records beside its other parts.
+	maxObjects = 3*maxOperations + 1
+)
 
 // serveOperations serves a batch or a transaction. If the headers, body and URL parameters are valid, it calls
 // "execute", which writes the response. The body stays charged to the memory budget until "execute" returns, because
@@ -32,6 +38,12 @@ func serveOperations[T any](
 		refuseAs(w, http.StatusUnsupportedMediaType, d)
 		return
 	}
+	releaseParsed, d := h.reserve(int64(min(countObjects(body), maxObjects) * objectBytes))
+	if d != nil {
+		refuse(w, d)
+		return
+	}
+	defer releaseParsed()
 	operations, d := parse(body, h.config.MaxValueBytes)
 	if d != nil {
 		refuse(w, d)
@@ -46,6 +58,22 @@ func serveOperations[T any](
 		return
 	}
 	execute(ctx, w, operations)
+}
+
+// countObjects counts the opening braces outside strings.
+func countObjects(body []byte) (n int) {
+	quoted := false
+	for i := 0; i < len(body); i++ {
+		switch c := body[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case c == '{' && !quoted:
+			n++
+		}
+	}
+	return n
 }
 
 func checkJSON(body []byte, what string) *kvpb.ErrorDetail {

@@ -28,9 +28,14 @@ func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Res
 			// fastest.
 			s.startAll(guard.With(withQueue(ctx, waiting), caller), requests, answers)
 		},
-		Budget: s.responses.budget, Cost: calls.ResponseCost, Backlog: s.backlog,
+		Budget: s.responses.budget, Cost: calls.ResponseCost, Backlog: s.backlog, Parts: countParts,
 	}
 	return serving.Serve(stream)
+}
+
+func countParts(r *kvpb.Request) int {
+	all, _ := request.Parts(r)
+	return all
 }
 
 var streamed = calls.Row[*kvpb.Request]{
@@ -48,7 +53,7 @@ func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answer
 		call = streamed.Select(ctx, s.calls, call)
 		switch refused := cmp.Or(call.Refusal, unclaimed); {
 		case refused != nil:
-			answers.Respond(r.SizeVT(), &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: refused}})
+			answers.RespondTo(answers.SizeOf(r), &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: refused}})
 		case call.Caller.PredatesSpread(r.Session) && r.Id > 0:
 			go s.answerAfterRecall(call.Context, r, s.deadlineOf(r, received), answers)
 		default:
@@ -59,7 +64,7 @@ func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answer
 
 func (s *service) start(call calls.Call, req *kvpb.Request, received time.Time, answers *callstream.Answers) {
 	ctx, keys := call.Context, call.Keys
-	id, size := req.Id, req.SizeVT()
+	id, size := req.Id, answers.SizeOf(req)
 	span := s.startRequestSpan(ctx, req)
 	respond := func(response *kvpb.Response) {
 		response.Id = id
@@ -67,7 +72,7 @@ func (s *service) start(call calls.Call, req *kvpb.Request, received time.Time, 
 		if span != nil {
 			span.End(tracing.FailureOf(response.GetError()))
 		}
-		answers.Respond(size, s.responses.admit(response))
+		answers.RespondTo(size, s.responses.admit(response))
 	}
 	if _, d := streamed.AdmitSelected(call, req); d != nil {
 		respond(kvpb.ErrorResponse(d))
@@ -80,13 +85,13 @@ func (s *service) start(call calls.Call, req *kvpb.Request, received time.Time, 
 func (s *service) answerAfterRecall(ctx context.Context, r *kvpb.Request, deadline time.Time, answers *callstream.Answers) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	id, size := r.Id, r.SizeVT()
+	id, size := r.Id, answers.SizeOf(r)
 	response, err := s.Do(ctx, r)
 	if err != nil {
 		response = kvpb.ErrorResponse(cmp.Or(kvpb.DetailOf(err), kvpb.Detail(kvpb.Reason_REASON_CONNECTION_LOST, "the stream has ended")))
 	}
 	response.Id = id
-	answers.Respond(size, s.responses.admit(response))
+	answers.RespondTo(size, s.responses.admit(response))
 }
 
 func (s *service) deadlineOf(req *kvpb.Request, received time.Time) time.Time {

@@ -27,6 +27,9 @@ type Combined struct {
 const (
 	yieldAfterBytes  = 64 << 10
 	commandWorkBytes = yieldAfterBytes / 64
+	// Without such a store it does aloneFactor times that work. A long pipeline of commands that need no store never blocks,
+	// and with a whole time slice each, a hundred of them would delay all other clients by seconds.
+	aloneFactor = 8
 )
 
 var errOverdrawn = errors.New("unread replies exceed the router's memory")
@@ -35,11 +38,12 @@ var errOverdrawn = errors.New("unread replies exceed the router's memory")
 type yielder struct{ bytes int }
 
 func (y *yielder) add(s *Server, bytes int) {
+	limit := yieldAfterBytes
 	if s.config.Combined == nil {
-		return
+		limit *= aloneFactor
 	}
 	y.bytes += bytes
-	if y.bytes >= yieldAfterBytes {
+	if y.bytes >= limit {
 		y.bytes = 0
 		runtime.Gosched()
 	}
