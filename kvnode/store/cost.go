@@ -14,7 +14,7 @@ func (r *Request) reportCost(response *kvpb.Response) {
 		work = int64(p.Cost.Work)
 		response.CreatedBytes = p.Cost.CreatedBytes
 	}
-	if work -= r.bytes; work >= leastReportedWork {
+	if work -= r.bytes - r.partBytes; work >= leastReportedWork {
 		response.Work = uint32(min(work, math.MaxUint32))
 	}
 }

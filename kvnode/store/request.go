@@ -28,9 +28,10 @@ type Request struct {
 	// Sent to release it.
 	AwaitsSent bool
 
-	replica *replicaHandle
-	bytes   int64
-	work    int64 // work is the total cost of the collection ops run for this request, roughly the bytes read and returned.
+	replica   *replicaHandle
+	bytes     int64 // what the request counts towards the limits on unanswered requests
+	partBytes int64 // how much of that is for its decoded operations
+	work      int64 // work is the total cost of the collection ops run for this request, roughly the bytes read and returned.
 	// deadline is in milliseconds of the store's monotonic clock, Config.Raft.Elapsed. Zero means no deadline.
 	deadline uint64
 	store    *Store
@@ -70,6 +71,22 @@ type Request struct {
 	reader *watchdog.Step
 	// bytesSinceYield is how much collection data the read has loaded since it last let other goroutines run.
 	bytesSinceYield int
+}
+
+const (
+	// requestOverhead is the memory that a Request takes in addition to its encoded message.
+	requestOverhead = 512
+	// partOverhead is the same for each operation or comparison, which is held both decoded and as a part of the command.
+	partOverhead = 512
+)
+
+// weigh estimates the request's memory. Its parts raise that to at most half of a shard's limit, because a heavier request
+// would be admitted only by an idle shard, or never.
+func (r *Request) weigh() {
+	size := int64(r.Call.SizeVT()) + requestOverhead
+	parts, _ := request.Parts(r.Call)
+	r.partBytes = min(int64(parts)*partOverhead, max(0, r.store.config.MaxShardBytes/2-size))
+	r.bytes = size + r.partBytes
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }

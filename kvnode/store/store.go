@@ -227,7 +227,7 @@ func (s *Store) Submit(requests ...*Request) {
 	now := s.config.Raft.Elapsed()
 	for _, r := range requests {
 		r.store = s
-		r.bytes = int64(r.Call.SizeVT()) + requestOverhead
+		r.weigh()
 		if r.Call.TimeoutMs > 0 {
 			r.deadline = now + uint64(r.Call.TimeoutMs)
 		}
@@ -251,9 +251,6 @@ func (s *Store) Submit(requests ...*Request) {
 		}
 	}
 }
-
-// requestOverhead is the memory that a Request takes in addition to its encoded message.
-const requestOverhead = 512
 
 // Deliver queues Raft messages from another store.
 func (s *Store) Deliver(messages []transport.Envelope) {
