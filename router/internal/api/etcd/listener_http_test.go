@@ -141,11 +141,11 @@ func TestTheRequestsOfOneConnectionAreBounded(t *testing.T) {
 				}
 			})
 		}
-		if code := <-codesOfRefusals; code != http.StatusTooManyRequests {
+		if code := <-codesOfRefusals; code != http.StatusServiceUnavailable {
 			t.Errorf("the first answer is %d", code)
 		}
 		_, err := p.login("shop", "shop")
-		p.wantError(rpctypes.ErrGRPCRequestTooManyRequests)(nil, err)
+		p.wantStatus(err, codes.Unavailable, "too many gRPC calls")
 		leave()
 		logins.Wait()
 		waittest.UntilNil(t, "the memory is released", func() error { _, err := p.login("shop", "shop"); return err })
