@@ -152,6 +152,28 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls of etcd's API fail on {{ $labels.instance }}: run miructl cluster health and miructl top"
           runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/monitoring.md#etcds
+      - alert: MiruvorEtcdTenantCallsFail
+        expr: sum by (name) (rate(miruvor_router_etcd_tenant_calls_total{result="failed"}[5m])) / sum by (name) (rate(miruvor_router_etcd_tenant_calls_total[5m])) > 0.05
+        for: 5m
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls of the etcd in namespace {{ $labels.name }} fail: run miructl cluster health, and check its quotas"
+          runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/monitoring.md#etcds
+      - alert: MiruvorEtcdTenantSlow
+        expr: histogram_quantile(0.99, sum by (name, le) (rate(miruvor_router_etcd_tenant_call_seconds_bucket[5m]))) > 1
+        for: 10m
+        annotations:
+          summary: "over 1% of the calls of the etcd in namespace {{ $labels.name }} take more than a second: run miructl top"
+          runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/monitoring.md#etcds
+      - alert: MiruvorEtcdCertificateExpiring
+        # Without an open connection, the newest certificate that any router has seen counts. A short-lived one warns in its last quarter.
+        expr: >-
+          (min by (name, certificate) (miruvor_router_etcd_certificate_expiry_timestamp_seconds{connected="true"})
+          or max by (name, certificate) (miruvor_router_etcd_certificate_expiry_timestamp_seconds > 0)) - time()
+          < clamp_max(max by (name, certificate) (miruvor_router_etcd_certificate_lifetime_seconds) / 4, 30 * 86400)
+        for: 5m
+        annotations:
+          summary: "the certificate {{ $labels.certificate }} of the etcd in namespace {{ $labels.name }} expires in {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/security.md#renew-a-tenants-certificate
       - alert: MiruvorEtcdClientsTurnedAway
         expr: rate(miruvor_router_etcd_connections_turned_away_total[1m]) > 0
         for: 2m

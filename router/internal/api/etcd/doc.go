@@ -18,6 +18,8 @@
 //	JSON and the pages for probes; its streams        gateway.go; gateway_exchange.go
 //	Status, members, alarms; Lock and Election        status.go; lock.go, lock_observe.go
 //	the metrics of calls; what miructl top shows      metrics.go; load.go
+//	the metrics of a tenant; of its certificates      metrics_tenants.go; metrics_certificates.go
+//	snapshot save                                     snapshot.go
 //	the requests to the stores                        cluster.go
 //	the head, its stamp; sending a command            space.go
 //	what clients get at a skipped revision            space_skips.go

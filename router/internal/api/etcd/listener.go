@@ -55,6 +55,7 @@ func Listen(c Config) (*Listener, error) {
 	}
 	l.open, l.close = context.WithCancel(context.Background())
 	l.SetReady(s.config.Ready() == nil)
+	s.config.Metrics.MustRegister(s.tenants)
 	meter := newMeter(s.config.Metrics, port)
 	methods := s.methods()
 	gate := s.newGate(methods)

@@ -145,6 +145,24 @@ func (p *pace) check() {
 	}
 }
 
+// limitSend ends the call unless stop is called in time. As in check, it closes the connection only if it has to.
+func (p *pace) limitSend(timeout time.Duration) (stop func()) {
+	end := func(mayReset bool) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if mayReset && p.reset != nil {
+			p.reset()
+		} else if p.conn != nil {
+			_ = p.conn.Close()
+		}
+	}
+	first, last := time.AfterFunc(timeout, func() { end(true) }), time.AfterFunc(timeout+paceInterval, func() { end(false) })
+	return func() {
+		first.Stop()
+		last.Stop()
+	}
+}
+
 func (p *pace) warn(action string) {
 	p.server.config.Log.Warn(action+", because its client does not read responses whose memory others need",
 		"client", p.conn.RemoteAddr().String(), "bytes", p.bytes)
@@ -165,6 +183,8 @@ type clientConn struct {
 	// writer is the pace of the latest call over HTTP/1, which has one at a time.
 	writer atomic.Pointer[pace]
 	expiry atomic.Pointer[time.Timer] // set by closeAtExpiry
+	// certificate is set by tenantMeters.noteCertificate.
+	certificate atomic.Pointer[certificate]
 }
 
 func (s *Server) register(conn net.Conn) *clientConn {

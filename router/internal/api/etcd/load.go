@@ -19,10 +19,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// trackedCall reports one call, or one request of a stream, to miructl top. The dispatcher leaves that to the port, because
-// its own requests name records, and a call makes several.
+// trackedCall reports one call, or one request of a stream, to miructl top and the tenant's metrics. The dispatcher leaves that
+// to the port, because its own requests name records, and a call makes several.
 type trackedCall struct {
 	config  *Config
+	tenants *tenantMeters
 	caller  *guard.Caller
 	method  string
 	request any
@@ -35,7 +36,7 @@ type trackedCall struct {
 
 // track returns the context for the work of a call, which must finish with [trackedCall.end].
 func (s *Server) track(ctx context.Context, method string, request any) (context.Context, *trackedCall) {
-	t := &trackedCall{config: &s.config, caller: guard.From(ctx), method: method, request: request, began: time.Now()}
+	t := &trackedCall{config: &s.config, tenants: s.tenants, caller: guard.From(ctx), method: method, request: request, began: time.Now()}
 	return load.WithSlowPart(ctx, &t.slow), t
 }
 
@@ -89,14 +90,19 @@ func sizeOf(message any) int {
 }
 
 func (t *trackedCall) end(response any, err error) {
-	if _, known := t.caller.LoggedIn(); !known || t.request == nil {
+	if _, known := t.caller.LoggedIn(); !known {
+		return
+	}
+	code := statusOf(err).Code()
+	t.tenants.count(t.caller, t.began, t.waitsForClients(), code)
+	if t.request == nil {
 		return
 	}
 	if err != nil {
 		response = nil
 	}
 	var few [4]load.KeyUse
-	keys, code := appendKeys(few[:0], t.request, response), statusOf(err).Code()
+	keys := appendKeys(few[:0], t.request, response)
 	if pick, ok := t.config.Recorder.Pick(len(keys)); ok {
 		q := load.Request{EtcdKeys: append([]load.KeyUse(nil), keys...), MessageBytes: sizeOf(t.request) + sizeOf(response) + t.streamedBytes}
 		if code == codes.OK || code == codes.Unavailable || code == codes.DeadlineExceeded { // A refusal makes no key look busy.
@@ -105,6 +111,10 @@ func (t *trackedCall) end(response any, err error) {
 		t.config.Recorder.Add(pick, t.caller, q)
 	}
 	t.reportIfSlow(keys[0].Key, code)
+}
+
+func (t *trackedCall) waitsForClients() bool {
+	return t.streamed || t.method == "Lock" || t.method == "Campaign"
 }
 
 func (t *trackedCall) shard() ident.ShardID {
@@ -116,7 +126,7 @@ func (t *trackedCall) shard() ident.ShardID {
 // call that waits for clients has only the time of such a request.
 func (t *trackedCall) reportIfSlow(key []byte, code codes.Code) {
 	took, s := time.Since(t.began), t.slow.Load()
-	if t.streamed || t.method == "Lock" || t.method == "Campaign" {
+	if t.waitsForClients() {
 		took = time.Duration(s.GetTookUs()) * time.Microsecond
 	}
 	if t.config.SlowRequest <= 0 || took < t.config.SlowRequest {

@@ -122,6 +122,7 @@ func (s *Server) enter(ctx context.Context, action string) (guard.Namespace, err
 	if d := calls.ClaimConnection(caller, from.Addr); d != nil {
 		return namespace, openLater(d.Message)
 	}
+	s.tenants.noteCertificate(namespace.Name, from)
 	if _, byCertificate := caller.Credentials(); byCertificate != "" {
 		caller.Audit(loginAction, &guard.Effect{Target: "namespace " + namespace.Name + ", by certificate"})
 	}

@@ -25,6 +25,7 @@ type Server struct {
 	conns   sync.Map // of *clientConn, by remote address
 
 	snapshots *snapshotSlots
+	tenants   *tenantMeters
 }
 
 // New returns a server without a port.
@@ -33,6 +34,7 @@ func New(c Config) *Server {
 	s := &Server{config: c, self: memberAt(c.Addr), snapshots: newSnapshotSlots()}
 	s.spaces = newSpaces(&s.config)
 	s.watches = newWatchHub(c)
+	s.tenants = newTenantMeters(s)
 	return s
 }
 

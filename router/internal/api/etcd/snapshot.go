@@ -153,16 +153,15 @@ func (w *blobWriter) Write(data []byte) (written int, _ error) {
 	return written, nil
 }
 
-// send closes the connection of a client that has stopped reading, because nothing else ends a blocked send.
+// send checks the permission again, and lets no stalled client keep its slot.
 func (w *blobWriter) send(response *pb.SnapshotResponse) error {
 	caller := guard.From(w.ctx)
 	needs := needsOf(caller, &pb.SnapshotRequest{})
 	if err := cmp.Or(needs.authorize(caller, snapshotAction), w.ctx.Err()); err != nil {
 		return err
 	}
-	if p, ok := w.ctx.Value(paceKey{}).(*pace); ok && p.conn != nil {
-		stalled := time.AfterFunc(blobTimeout, func() { _ = p.conn.Close() })
-		defer stalled.Stop()
+	if p, ok := w.ctx.Value(paceKey{}).(*pace); ok {
+		defer p.limitSend(blobTimeout)()
 	}
 	return w.stream.SendMsg(response)
 }

@@ -170,6 +170,56 @@ tests:
               runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/monitoring.md#etcds
       - {alertname: MiruvorEtcdCallsFail, eval_time: 20m}
 
+  - name: a quiet tenant fails and is slow, beside a busy one that is served
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_router_etcd_tenant_calls_total{instance="a", name="busy", result="served"}', values: 0+9000x30}
+      - {series: 'miruvor_router_etcd_tenant_calls_total{instance="a", name="quiet", result="served"}', values: 0+90x30}
+      - {series: 'miruvor_router_etcd_tenant_calls_total{instance="b", name="quiet", result="failed"}', values: 0+10x15 150x15}
+      - {series: 'miruvor_router_etcd_tenant_call_seconds_bucket{name="busy", le="1"}', values: 0+9000x30}
+      - {series: 'miruvor_router_etcd_tenant_call_seconds_bucket{name="busy", le="+Inf"}', values: 0+9000x30}
+      - {series: 'miruvor_router_etcd_tenant_call_seconds_bucket{name="quiet", le="1"}', values: 0+90x15 1450+100x14}
+      - {series: 'miruvor_router_etcd_tenant_call_seconds_bucket{name="quiet", le="2.5"}', values: 0+100x30}
+      - {series: 'miruvor_router_etcd_tenant_call_seconds_bucket{name="quiet", le="+Inf"}', values: 0+100x30}
+    alert_rule_test:
+      - alertname: MiruvorEtcdTenantCallsFail
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {name: quiet}
+            exp_annotations:
+              summary: "10% of the calls of the etcd in namespace quiet fail: run miructl cluster health, and check its quotas"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/monitoring.md#etcds
+      - alertname: MiruvorEtcdTenantSlow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {name: quiet}
+            exp_annotations:
+              summary: "over 1% of the calls of the etcd in namespace quiet take more than a second: run miructl top"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/monitoring.md#etcds
+      - {alertname: MiruvorEtcdTenantCallsFail, eval_time: 25m}
+      - {alertname: MiruvorEtcdTenantSlow, eval_time: 25m}
+
+  - name: a tenant's certificate is renewed on one client and then on the other, beside one that lasts a day
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_router_etcd_certificate_expiry_timestamp_seconds{instance="a", name="k8s", certificate="k8s+a", connected="true"}', values: 864600x5 31536000x15}
+      - {series: 'miruvor_router_etcd_certificate_expiry_timestamp_seconds{instance="b", name="k8s", certificate="k8s+a", connected="true"}', values: 864600x12 stale}
+      - {series: 'miruvor_router_etcd_certificate_expiry_timestamp_seconds{instance="b", name="k8s", certificate="k8s+a", connected="false"}', values: _x13 864600x7}
+      - {series: 'miruvor_router_etcd_certificate_lifetime_seconds{name="k8s", certificate="k8s+a"}', values: 31536000x20}
+      - {series: 'miruvor_router_etcd_certificate_expiry_timestamp_seconds{name="pg", certificate="daily", connected="false"}', values: 43200x20}
+      - {series: 'miruvor_router_etcd_certificate_lifetime_seconds{name="pg", certificate="daily"}', values: 86400x20}
+      - {series: 'miruvor_router_etcd_certificate_expiry_timestamp_seconds{name="etcd", certificate="", connected="false"}', values: 0x20}
+      - {series: 'miruvor_router_etcd_certificate_lifetime_seconds{name="etcd", certificate=""}', values: 0x20}
+    alert_rule_test:
+      - alertname: MiruvorEtcdCertificateExpiring
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {name: k8s, certificate: k8s+a}
+            exp_annotations:
+              summary: "the certificate k8s+a of the etcd in namespace k8s expires in 10d 0h 0m 0s"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/security.md#renew-a-tenants-certificate
+      - {alertname: MiruvorEtcdCertificateExpiring, eval_time: 14m}
+
   - name: a router rejects etcd's clients for a while
     interval: 15s
     input_series:
