@@ -122,10 +122,14 @@ const etcdNamespace = "etcd"
 
 func (s *starter) createEtcd(ctx context.Context) error {
 	c := s.cluster
-	return c.await(ctx, func(ctx context.Context) error {
+	err := c.await(ctx, func(ctx context.Context) error {
 		_, err := c.Miructl(ctx, s.binDir, "namespace", "create", etcdNamespace, "--etcd")
 		return err
 	})
+	if err == nil { // A study pays for a quota, as a user does by default, but must not reach it.
+		_, err = c.Miructl(ctx, s.binDir, "quota", "set", "--namespace", etcdNamespace, "--storage=1024GiB")
+	}
+	return err
 }
 
 func (s *starter) startDriver(ctx context.Context) error {
