@@ -55,5 +55,9 @@ func TestTheFirstCallsCreateTheNamespaceOnceIfTheRouterMay(t *testing.T) {
 		if got.GetHeader().GetRevision() != 9 || placement.edits.Load() != 1 {
 			t.Errorf("after %d edits of the policy, it has %v: %v", placement.edits.Load(), got, err)
 		}
+		status, err := pb.NewMaintenanceClient(p.conn).Status(t.Context(), &pb.StatusRequest{})
+		if status.GetDbSizeQuota() != 2<<30 {
+			t.Errorf("it lacks the default quota: %v, %v", status, err)
+		}
 	})
 }

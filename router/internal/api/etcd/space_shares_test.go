@@ -168,8 +168,10 @@ var greeds = map[string]struct {
 		}
 		var counts int64
 		for began := time.Now(); time.Since(began) < time.Second && counts < 100; counts++ {
-			n.must(n.store(n.shop, "k", 1)) // outdates the remembered count
-			n.must(n.count(n.shop))
+			n.must(n.store(n.shop, "k", 1))
+			// No count of this range is remembered.
+			_, err := n.kv.Range(n.shop, &pb.RangeRequest{Key: []byte{0}, RangeEnd: fmt.Append(nil, "z", counts), CountOnly: true})
+			n.must(err)
 		}
 		n.wantAtMost("counts of 2,048 keys in a second", counts, 12)
 	}},
