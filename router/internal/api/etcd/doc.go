@@ -24,7 +24,7 @@
 //	the head, its stamp; sending a command            space.go
 //	what clients get at a skipped revision            space_skips.go
 //	the compaction at a full quota; costly commands   space_quota.go
-//	a tenant's shares; the wait for a rate quota      space_shares.go
+//	a tenant's shares; the waits for a rate quota     space_shares.go
 //	which of etcd's errors a client gets              errors.go
 //	Put, DeleteRange, Compact; their validation       kv.go; kv_check.go
 //	a limit of reads                                  kv_limits.go

@@ -71,7 +71,7 @@ type flight struct {
 	// metLock is set once a transaction's lock or a gate has refused an attempt.
 	metLock bool
 	// urgent is set if the request releases locks. Such a request bypasses the limits on requests in flight, because
-	// the requests that wait for those locks may have used up the limits (X8).
+	// the requests that wait for those locks may have used up the limits (X8). So may a renewal (renewal.go).
 	urgent bool
 	// routerWrite holds the sequence number by which shards deduplicate the write's retries. It comes from the
 	// router's own session, and is set only if the client has no session.

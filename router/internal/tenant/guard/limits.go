@@ -33,7 +33,8 @@ const (
 	minLargeReply, largeReplyPart = 4 << 10, 10
 	// Each router lets a user renew leases and locks at renewalBytesPerSecond, whatever its quotas. A renewal counts renewalBytes
 	// and its messages, which allows for over 5,000 a second.
-	renewalBytesPerSecond, renewalBytes = 2 << 20, 256
+	renewalBytesPerSecond = 2 << 20
+	renewalBytes          = 256
 )
 
 // When a quota refuses a request, load reports show the quota's owner as "throttled". throttledFor is how long that
