@@ -27,7 +27,7 @@ type Listener struct {
 	encryption *tls.Config // nil for plain connections
 	grpc       *grpc.Server
 	http       *http.Server
-	relayed    *grpc.Server // serves the calls of gRPC that reach net/http
+	handler    *httpHandler
 	health     *health.Server
 	// toGRPC and toHTTP are the listeners of the two servers.
 	toGRPC, toHTTP *handover
@@ -60,8 +60,9 @@ func Listen(c Config) (*Listener, error) {
 	methods := s.methods()
 	gate := s.newGate(methods)
 	l.grpc = s.newGRPC(methods, meter, l.health, gate, s.connectionOptions()...)
-	l.relayed = s.newGRPC(methods, meter, l.health, gate, grpc.InTapHandle(acceptRelayed))
-	l.http = s.newHTTP(methods, s.newGateway(methods, meter), l.relayed, gate)
+	relayed := s.newGRPC(methods, meter, l.health, gate, grpc.InTapHandle(acceptRelayed))
+	l.handler = s.newHTTPHandler(methods, s.newGateway(methods, meter), relayed, gate)
+	l.http = l.handler.newServer()
 	return l, nil
 }
 
@@ -145,7 +146,7 @@ func (l *Listener) Drain(ctx context.Context) {
 		if l.http.Shutdown(ctx) != nil {
 			_ = l.http.Close()
 		}
-		l.relayed.GracefulStop() // Any earlier, it would end its running calls.
+		l.handler.finish(ctx)
 	})
 	cut := context.AfterFunc(ctx, l.grpc.Stop)
 	l.grpc.GracefulStop()

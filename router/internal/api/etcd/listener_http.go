@@ -3,12 +3,14 @@ package etcd
 import (
 	"context"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
@@ -27,16 +29,22 @@ type httpHandler struct {
 	streams map[string]bool // the paths of streaming methods
 	// refusing counts the refusals over HTTP/2 that are being written. No budget has their memory.
 	refusing atomic.Int64
+	// running has a unit for each request over HTTP/2. net/http's Shutdown does not wait for one whose client has left.
+	running *semaphore.Weighted
 }
 
-func (s *Server) newHTTP(methods []method, gateway *gateway, relayed *grpc.Server, gate *untrusted.Gate) *http.Server {
-	h := &httpHandler{Server: s, gateway: gateway, grpc: relayed, gate: gate, streams: map[string]bool{}}
+func (s *Server) newHTTPHandler(methods []method, gateway *gateway, relayed *grpc.Server, gate *untrusted.Gate) *httpHandler {
+	h := &httpHandler{Server: s, gateway: gateway, grpc: relayed, gate: gate, streams: map[string]bool{}, running: semaphore.NewWeighted(math.MaxInt64)}
 	for _, m := range methods {
 		h.streams["/"+m.service+"/"+m.name] = m.stream != nil
 	}
 	for path, m := range gateway.methods {
 		h.streams[path] = m.stream != nil
 	}
+	return h
+}
+
+func (h *httpHandler) newServer() *http.Server {
 	// net/http does not see the TLS of a begunConn, so it takes HTTP/2 by its preface, whatever the handshake has agreed on.
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
@@ -45,6 +53,7 @@ func (s *Server) newHTTP(methods []method, gateway *gateway, relayed *grpc.Serve
 		Handler: h, Protocols: protocols, ReadHeaderTimeout: handshakeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		// These bound what net/http reads and writes by itself. A call sets its own deadlines.
 		ReadTimeout: partTimeout, WriteTimeout: partTimeout,
+		DisableClientPriority: true, // No client of a proxy goes before the others.
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams, MaxReadFrameSize: maxFrameBytes,
 			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: connectionWindowBytes,
@@ -53,8 +62,14 @@ func (s *Server) newHTTP(methods []method, gateway *gateway, relayed *grpc.Serve
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
 			return peer.NewContext(ctx, &peer.Peer{Addr: conn.RemoteAddr(), LocalAddr: conn.LocalAddr(), AuthInfo: conn.(*begunConn).auth})
 		},
-		ErrorLog: slog.NewLogLogger(s.config.Log.Handler(), slog.LevelDebug),
+		ErrorLog: slog.NewLogLogger(h.config.Log.Handler(), slog.LevelDebug),
 	}
+}
+
+// finish waits for the remaining handlers, after the server has closed its connections.
+func (h *httpHandler) finish(ctx context.Context) {
+	_ = h.running.Acquire(ctx, math.MaxInt64) // fails only if the time is up
+	h.grpc.GracefulStop()                     // Any earlier, it would end its running calls.
 }
 
 func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -78,6 +93,10 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // serveHTTP2 charges each request, because the limit of connections does not bound them. The connection may be a
 // proxy's, so no request ends it.
 func (h *httpHandler) serveHTTP2(w http.ResponseWriter, r *http.Request) {
+	if !h.running.TryAcquire(1) {
+		return // The connection is closed.
+	}
+	defer h.running.Release(1)
 	accept, serve, refuse := h.gateway.accept, h.gateway.ServeHTTP, h.gateway.refuse
 	if isGRPC(r.Header.Get("Content-Type")) {
 		accept, serve, refuse = h.acceptGRPC, h.serveGRPC, h.relay

@@ -55,9 +55,10 @@ func (c *begunConn) readOpening() (library bool, _ error) {
 	if settings, ok := first.(*http2.SettingsFrame); !ok || mayBeProxy(settings) {
 		return false, err
 	}
-	// A library sends no request before it has the server's SETTINGS. Empty ones promise nothing for either server.
+	// A library sends no request before it has the server's SETTINGS. These leave all limits to the real server. They have
+	// only the setting that net/http sends and that may never change afterwards.
 	c.acknowledged = true
-	if err := errors.Join(frames.WriteSettings(), frames.WriteSettingsAck()); err != nil {
+	if err := errors.Join(frames.WriteSettings(http2.Setting{ID: http2.SettingNoRFC7540Priorities, Val: 1}), frames.WriteSettingsAck()); err != nil {
 		return false, err
 	}
 	return c.readFirstRequest(frames)
@@ -72,7 +73,7 @@ func mayBeProxy(settings *http2.SettingsFrame) bool {
 }
 
 // readFirstRequest stands in for the server for as long as the client is idle. Unless the request is a library's, it
-// also reads up to the answer to the empty SETTINGS, which net/http would take for an error.
+// also reads up to the answer to the first SETTINGS, which net/http would take for an error.
 func (c *begunConn) readFirstRequest(frames *http2.Framer) (library bool, _ error) {
 	for requested, answered := false, false; !requested || !answered; {
 		before := len(c.opening)

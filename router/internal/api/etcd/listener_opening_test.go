@@ -15,12 +15,13 @@ import (
 	"github.com/miruvor/miruvor/router"
 )
 
-// rawClient speaks HTTP/2 frame by frame, and fails at an answer to SETTINGS that it has not sent.
+// rawClient speaks HTTP/2 frame by frame, and checks the server's SETTINGS as strictly as nghttp2 does.
 type rawClient struct {
 	*port
-	frames  *http2.Framer
-	stream  uint32
-	answers int
+	frames     *http2.Framer
+	stream     uint32
+	answers    int
+	priorities *uint32 // SETTINGS_NO_RFC7540_PRIORITIES, which the first SETTINGS fix
 }
 
 func (p *port) dialRaw(settings ...http2.Setting) *rawClient {
@@ -39,6 +40,11 @@ func (c *rawClient) next() http2.Frame {
 	frame, err := c.frames.ReadFrame()
 	c.must(err)
 	if settings, ok := frame.(*http2.SettingsFrame); ok && !settings.IsAck() {
+		if value, sent := settings.Value(http2.SettingNoRFC7540Priorities); c.priorities == nil {
+			c.priorities = &value
+		} else if sent && value != *c.priorities {
+			c.t.Error("the setting for priorities has changed")
+		}
 		c.must(c.frames.WriteSettingsAck())
 	} else if ok {
 		if c.answers++; c.answers > 1 {
@@ -101,7 +107,7 @@ func TestEachKindOfClientGetsAServerThatAnswersAllItsRequests(t *testing.T) {
 	}{
 		"gRPC for Node.js":       {nil, "grpc-node-js/1.14.0", []bool{grpc, grpc}, true},
 		"gRPC for Java":          {[]http2.Setting{noPush, {ID: http2.SettingMaxConcurrentStreams}}, "grpc-java-netty/1.75.0", []bool{grpc}, true},
-		"fetch of Node.js":       {nil, "node", []bool{json, grpc}, false},
+		"HTTP/2 of Node.js":      {nil, "node", []bool{json, grpc}, false},
 		"gRPC on an HTTP client": {nil, "okhttp/5.1.0", []bool{grpc, json}, false},
 		"a proxy in Go":          {[]http2.Setting{noPush}, "grpc-go/1.86.0", []bool{grpc, json, grpc}, false},
 		"a proxy in C":           {[]http2.Setting{noPush, {ID: http2.SettingMaxConcurrentStreams, Val: 100}}, "grpc-go/1.86.0", []bool{grpc, json}, false},
