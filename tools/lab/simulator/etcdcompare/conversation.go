@@ -102,6 +102,18 @@ func describeDifference(want, got string) string {
 }
 
 func startEtcd(t testing.TB) (server Server, stop func()) {
+	etcd := embedEtcd(t, func(config *embed.Config) { config.EnableGRPCGateway = false })
+	conn, err := dial.GRPC(etcd.Clients[0].Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Server{Routers: [2]*grpc.ClientConn{conn, conn}}, func() {
+		_ = conn.Close()
+		etcd.Close()
+	}
+}
+
+func embedEtcd(t testing.TB, adjust func(*embed.Config)) *embed.Etcd {
 	must := func(err error) {
 		if err != nil {
 			t.Fatal("starting etcd:", err)
@@ -112,17 +124,13 @@ func startEtcd(t testing.TB) (server Server, stop func()) {
 	loopback := func(port int) []url.URL { return []url.URL{{Scheme: "http", Host: fmt.Sprint("127.0.0.1:", port)}} }
 	config := embed.NewConfig()
 	config.Dir, config.UnsafeNoFsync, config.TickMs, config.ElectionMs = t.TempDir(), true, 10, 100
-	config.ZapLoggerBuilder, config.EnableGRPCGateway = embed.NewZapLoggerBuilder(zap.NewNop()), false
+	config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
 	config.ListenClientUrls, config.ListenPeerUrls = loopback(ports[0]), loopback(ports[1])
 	config.AdvertiseClientUrls, config.AdvertisePeerUrls = config.ListenClientUrls, config.ListenPeerUrls
 	config.InitialCluster = config.InitialClusterFromName(config.Name)
+	adjust(config)
 	etcd, err := embed.StartEtcd(config)
 	must(err)
 	<-etcd.Server.ReadyNotify()
-	conn, err := dial.GRPC(config.ListenClientUrls[0].Host, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	must(err)
-	return Server{Routers: [2]*grpc.ClientConn{conn, conn}}, func() {
-		_ = conn.Close()
-		etcd.Close()
-	}
+	return etcd
 }
