@@ -65,7 +65,7 @@ var borders = []border{
 		imported: "router",
 		except:   []string{"router/client", "router/coord", "router/routing"},
 		// kvnode/cmd runs a router beside a store, and the others run routers for tests.
-		only: []string{"router", "kvnode/cmd", "tools/internal/clustertest", "tools/lab/simulator/daemons"},
+		only: []string{"router", "kvnode/cmd", "tools/internal/clustertest", "tools/lab/simulator/daemons", "tools/lab/simulator/etcdcompare"},
 		why:  "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{
