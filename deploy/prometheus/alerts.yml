@@ -180,6 +180,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects connections of etcd's clients: add routers, or raise --etcd-max-clients or --memory"
           runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/monitoring.md#etcds
+      - alert: MiruvorWatchesNearLimit
+        # If one of three routers fails, the others get half as many watches again.
+        expr: miruvor_router_memory_used_bytes{budget=~"(etcd_)?(watches|watch_buffers)"} / miruvor_router_memory_limit_bytes > 0.6
+        for: 10m
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its budget {{ $labels.budget }}: add routers, or raise --memory or --max-watches"
+          runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/sizing.md#memory
       - alert: MiruvorEtcdNearQuota
         expr: max by (name) (miruvor_pd_namespace_storage_bytes / miruvor_pd_namespace_storage_quota_bytes) > 0.8 and on (name) miruvor_pd_namespace_etcd_revision
         for: 10m

@@ -234,6 +234,23 @@ tests:
               runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/monitoring.md#etcds
       - {alertname: MiruvorEtcdClientsTurnedAway, eval_time: 8m}
 
+  - name: a router nears its limit of watches beside another full budget
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_router_memory_used_bytes{instance="a",budget="etcd_watches"}', values: 70x12 50}
+      - {series: 'miruvor_router_memory_limit_bytes{instance="a",budget="etcd_watches"}', values: 100x13}
+      - {series: 'miruvor_router_memory_used_bytes{instance="a",budget="scans"}', values: 100x13}
+      - {series: 'miruvor_router_memory_limit_bytes{instance="a",budget="scans"}', values: 100x13}
+    alert_rule_test:
+      - alertname: MiruvorWatchesNearLimit
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {instance: a, budget: etcd_watches}
+            exp_annotations:
+              summary: "a uses 70% of its budget etcd_watches: add routers, or raise --memory or --max-watches"
+              runbook_url: https://github.com/miruvor/miruvor/blob/main/docs/operations/sizing.md#memory
+      - {alertname: MiruvorWatchesNearLimit, eval_time: 13m}
+
   - name: an etcd nears its quota beside a full cache
     interval: 1m
     input_series:
