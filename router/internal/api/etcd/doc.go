@@ -28,7 +28,7 @@
 //	which of etcd's errors a client gets              errors.go
 //	Put, DeleteRange, Compact; their validation       kv.go; kv_check.go
 //	a limit of reads                                  kv_limits.go
-//	Txn                                               txn.go
+//	Txn; the memory and the limits of its parts       txn.go; txn_parts.go
 //	the options of a Range; RangeStream               range.go; range_stream.go
 //	reading keys at a revision; a reply's memory      range_cursor.go; range_reader.go
 //	the counts of paged lists                         counts.go
