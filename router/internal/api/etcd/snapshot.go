@@ -23,10 +23,12 @@ import (
 const (
 	// maxSnapshots bounds those that a router sends at once.
 	maxSnapshots = 8
-	// A client must take each blobBytes within blobTimeout.
-	blobBytes, blobTimeout = 256 << 10, time.Minute
+	// blobBytes is above maxPageBytes, because a rate quota charges each response at least for the pages since the last.
+	blobBytes = 1 << 20
+	// blobTimeout bounds the sending of one blob, which may include a minute's wait for that quota.
+	blobTimeout = 2 * time.Minute
 	// snapshotBytes is the memory of a page, a leaf and a blob, apart from large values.
-	snapshotBytes = 1 << 20
+	snapshotBytes = 2 << 20
 	// minIndexBytes is what the index of a snapshot may take even while memory is scarce.
 	minIndexBytes = 1 << 20
 )
@@ -108,7 +110,6 @@ func (p pinnedShard) scanner(ctx context.Context, sp *space) etcdfile.Scan {
 	caller := guard.From(ctx)
 	return func(start, end []byte, visit func(key, value []byte) error) error {
 		for bytes.Compare(start, end) < 0 {
-			caller.Pace(ctx)
 			ask := &kvpb.ScanPageRequest{Start: start, End: end, Limit: maxPageKeys, MaxBytes: maxPageBytes}
 			response, err := sp.scans.do(ctx, maxPageKeys, p, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
 			if err != nil {

@@ -106,7 +106,7 @@ func TestASnapshotHasOneMomentWhileItsHistoryIsTrimmed(t *testing.T) {
 	withNeighbours(t, router.Config{}, nil, func(n *neighbours) {
 		leases, ok := pb.NewLeaseClient(n.conn), func(_ any, err error) { t.Helper(); n.must(err) }
 		n.must(n.store(n.wiki, "secret", 1))
-		n.storeMegabytes(n.shop, 4)
+		n.storeMegabytes(n.shop, 6)
 		ok(leases.LeaseGrant(n.shop, &pb.LeaseGrantRequest{ID: 7, TTL: 3600}))
 		ok(n.kv.Put(n.shop, &pb.PutRequest{Key: []byte("1"), Lease: 7}))
 		ok(n.kv.DeleteRange(n.shop, &pb.DeleteRangeRequest{Key: []byte("2")}))
@@ -116,7 +116,7 @@ func TestASnapshotHasOneMomentWhileItsHistoryIsTrimmed(t *testing.T) {
 		ok(leases.LeaseRevoke(n.shop, &pb.LeaseRevokeRequest{ID: 7}))
 		ok(n.kv.DeleteRange(n.shop, &pb.DeleteRangeRequest{Key: []byte("0"), RangeEnd: []byte("9")}))
 		n.must(n.store(n.shop, "late", 1))
-		ok(n.kv.Compact(n.shop, &pb.CompactionRequest{Revision: 10}))
+		ok(n.kv.Compact(n.shop, &pb.CompactionRequest{Revision: 12}))
 		n.Advance(5 * time.Minute)
 		n.must(n.store(n.shop, "later", 1))
 		var writes, releases atomic.Int64
@@ -131,16 +131,16 @@ func TestASnapshotHasOneMomentWhileItsHistoryIsTrimmed(t *testing.T) {
 
 		n.must(d.finish())
 		want := []string{
-			`"0" of 1048576 bytes at 2 with lease 0`, `"3" of 1048576 bytes at 5 with lease 0`, `"1" of 0 bytes at 6 with lease 7`,
-			`"" of 0 bytes at 0 with lease 0`, "lease 7 of 3600 s",
+			`"0" of 1048576 bytes at 2 with lease 0`, `"3" of 1048576 bytes at 5 with lease 0`, `"4" of 1048576 bytes at 6 with lease 0`,
+			`"5" of 1048576 bytes at 7 with lease 0`, `"1" of 0 bytes at 8 with lease 7`, `"" of 0 bytes at 0 with lease 0`, "lease 7 of 3600 s",
 		}
-		if got := d.contents(); !slices.Equal(got, want) || d.last.Header.Revision != 7 {
+		if got := d.contents(); !slices.Equal(got, want) || d.last.Header.Revision != 9 {
 			t.Errorf("the snapshot of revision %d has %q, want %q", d.last.Header.Revision, got, want)
 		}
 		if writes.Load() != 0 || releases.Load() != 1 {
 			t.Errorf("it has made %d writes and %d releases", writes.Load(), releases.Load())
 		}
-		n.wantAudited(`"user":"shop"`, `"action":"snapshot"`, fmt.Sprintf("the etcd shop at revision 7: %d bytes", len(d.file)))
+		n.wantAudited(`"user":"shop"`, `"action":"snapshot"`, fmt.Sprintf("the etcd shop at revision 9: %d bytes", len(d.file)))
 	})
 }
 
@@ -165,7 +165,7 @@ func TestASnapshotNeedsTheRightToReadAllKeysUntilItsEnd(t *testing.T) {
 	})
 }
 
-func TestAStalledSnapshotHoldsUpOnlyItsTenantAndOnlyForAMinute(t *testing.T) {
+func TestAStalledSnapshotHoldsUpOnlyItsTenantAndOnlyForTwoMinutes(t *testing.T) {
 	withNeighbours(t, router.Config{}, nil, func(n *neighbours) {
 		n.storeMegabytes(n.shop, 3)
 		stalled, began := n.download(n.shop), time.Now()
@@ -176,7 +176,7 @@ func TestAStalledSnapshotHoldsUpOnlyItsTenantAndOnlyForAMinute(t *testing.T) {
 			t.Errorf("the other tenant has waited %v", waited)
 		}
 		n.must(second.finish())
-		if waited := time.Since(began); waited < time.Minute || waited > 2*time.Minute {
+		if waited := time.Since(began); waited < 2*time.Minute || waited > 3*time.Minute {
 			t.Errorf("the tenant's next snapshot has waited %v", waited)
 		}
 		n.wantStatus(stalled.finish(), codes.Unavailable, "")
@@ -190,7 +190,7 @@ func TestARateQuotaSlowsASnapshotDown(t *testing.T) {
 		began := time.Now()
 		n.must(n.download(n.shop).finish())
 		n.must(n.store(n.shop, "k", 1))
-		if took := time.Since(began); took < 4*time.Second || took > 15*time.Second {
+		if took := time.Since(began); took < 4*time.Second || took > 8*time.Second {
 			t.Errorf("6 MiB have taken %v", took)
 		}
 	})
