@@ -18,8 +18,14 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 )
 
-func TestEndToEndEtcdTenantsLogInWithWhatTheirCreationPrints(t *testing.T) {
-	skipIfShort(t)
+// etcdTenantCluster has TLS, authentication and etcd's API.
+type etcdTenantCluster struct {
+	*tlsCluster
+	// password is the file with the administrator's.
+	password string
+}
+
+func startEtcdTenantCluster(t *testing.T) etcdTenantCluster {
 	c := &tlsCluster{cluster: planCluster(t, 1, 1), ca: tlstest.NewAuthority(t)}
 	c.drivers, c.node = []*process{c.pd}, c.issueNode("node", authority.Days(365))
 	profile, password := filepath.Join(t.TempDir(), "profile.yaml"), filepath.Join(t.TempDir(), "password")
@@ -33,23 +39,39 @@ func TestEndToEndEtcdTenantsLogInWithWhatTheirCreationPrints(t *testing.T) {
 		p.start()
 	}
 	eventually(t, time.Minute, "the router", c.router.ready)
-	admin := func(line string) string { return c.ctl(append(strings.Fields(line), "--password-file", password)...) }
 	eventually(t, time.Minute, "namespaces", func() error {
 		if got := miructl(t, "", c.router.addr, "namespace", "create", "first", "--password-file", password); got.code != 0 {
 			return errors.New(got.err)
 		}
 		return nil
 	})
+	return etcdTenantCluster{c, password}
+}
 
-	create := "namespace create k8s --etcd --with-cert " + string(c.ca.Dir)
-	printed, flags := admin(create), map[string]string{}
-	if again := admin(create); again != printed {
-		t.Errorf("the first run prints %q, and the second %q", printed, again)
-	}
+func (c etcdTenantCluster) admin(line string) string {
+	return c.ctl(append(strings.Fields(line), "--password-file", c.password)...)
+}
+
+// etcdFlags maps the names of the flags for an API server, without "--etcd-", to their values.
+func etcdFlags(printed string) map[string]string {
+	flags := map[string]string{}
 	for flag := range strings.FieldsSeq(printed) {
 		name, value, _ := strings.Cut(strings.TrimPrefix(flag, "--etcd-"), "=")
 		flags[name] = value
 	}
+	return flags
+}
+
+func TestEndToEndEtcdTenantsLogInWithWhatTheirCreationPrints(t *testing.T) {
+	skipIfShort(t)
+	c := startEtcdTenantCluster(t)
+	admin, password := c.admin, c.password
+	create := "namespace create k8s --etcd --with-cert " + string(c.ca.Dir)
+	printed := admin(create)
+	if again := admin(create); again != printed {
+		t.Errorf("the first run prints %q, and the second %q", printed, again)
+	}
+	flags := etcdFlags(printed)
 	connect := func(files tlsconfig.Files, user, password string) *clientv3.Client {
 		client, err := clientv3.New(clientv3.Config{
 			Endpoints: strings.Split(flags["servers"], ","), TLS: c.config(files), Username: user, Password: password, Logger: zap.NewNop(),
