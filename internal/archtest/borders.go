@@ -93,10 +93,10 @@ var borders = []border{
 		imported: "shard",
 		except: []string{
 			"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect",
-			"shard/write", "shard/request", "shard/delta", "shard/rdb", "shard/etcd", "shard/fsmtest",
+			"shard/write", "shard/request", "shard/delta", "shard/rdb", "shard/etcd", "shard/etcdfile", "shard/fsmtest",
 		},
 		only: []string{"shard", "kvnode", "tools/lab/simulator"},
-		why:  "other services know shard/{partition,collection,command,keys,effect,write,request,delta,etcd}, and nothing else of shard",
+		why:  "other services know shard/{partition,collection,command,keys,effect,write,request,delta,etcd,etcdfile}, and nothing else of shard",
 	},
 }
 
