@@ -46,6 +46,21 @@ func TestDeadValuesThatCompressGiveTheirSpaceBack(t *testing.T) {
 	}
 }
 
+// An etcd leaves this pattern, because it appends each new value and deletes the old one where it lies.
+func TestAThirdOfDeadValuesAmongLiveOnesGivesItsSpaceBack(t *testing.T) {
+	const storedBytes = 90 << 20
+	e, f := withSpace(t)
+	keys := putCompressible(t, f, "d", storedBytes/100_000, 200_000, compressingTo(2))
+	var dead [][]byte
+	for i := 0; i < len(keys); i += 3 {
+		dead = append(dead, keys[i])
+	}
+	deleteKeys(t, f, dead)
+	if got := storedValuesAfter(&deadBytes{engine: e}, f) * largeValueBytes; got > storedBytes*5/6 {
+		t.Errorf("with two thirds of %d MiB alive, the tables take %d MiB", storedBytes>>20, got>>20)
+	}
+}
+
 // Namespaces share a shard, so no ratio of compression holds for all its ranges.
 func TestLiveValuesCauseNoCompactionHoweverTheyCompress(t *testing.T) {
 	e, f := withSpace(t)

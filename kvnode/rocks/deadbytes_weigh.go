@@ -42,7 +42,7 @@ func (f *family) keyAt(offset uint64) (key []byte) {
 }
 
 // deadAround returns the range around a key whose compaction has the highest gain. The gain is the bytes that it frees,
-// less the live ones that it must write again. Both count as they are stored, so compressed.
+// less the cost of writing the live ones again (see [liveBytes.breakEven]). All count as they are stored, so compressed.
 // It judges as of the given snapshot, or of now if that is nil.
 func (f *family) deadAround(key []byte, asOf *grocksdb.Snapshot) (keys grocksdb.Range, gain uint64) {
 	limit, after := f.weigh(key, asOf, false)
@@ -70,12 +70,12 @@ func (f *family) weigh(from []byte, asOf *grocksdb.Snapshot, backwards bool) (en
 	end = from
 	passed := liveBytes{block: tableBlock{wholeValues: true}}
 	reach := func(at []byte) error {
-		stored, live := f.storedBytes(from, at)+f.storedBytes(at, from), passed.total()
-		if stored > 2*live+gain {
-			end, gain = bytes.Clone(at), stored-2*live
+		stored, even := f.storedBytes(from, at)+f.storedBytes(at, from), passed.breakEven()
+		if stored > even+gain {
+			end, gain = bytes.Clone(at), stored-even
 		}
 		allowedFall := min(max(gain, minWeighedBytes), minDeadBytes)
-		if stored >= maxWeighedBytes || 2*live+gain > stored+allowedFall {
+		if stored >= maxWeighedBytes || even+gain > stored+allowedFall {
 			return errWeighed
 		}
 		return nil
@@ -99,10 +99,12 @@ func (f *family) weigh(from []byte, asOf *grocksdb.Snapshot, backwards bool) (en
 type liveBytes struct {
 	block tableBlock
 	// ended is the sum of the earlier blocks.
-	ended uint64
+	ended   uint64
+	records uint64
 }
 
 func (l *liveBytes) add(key, value []byte) {
+	l.records++
 	if !l.block.add(key, value) {
 		l.endBlock()
 		l.block.add(key, value)
@@ -119,4 +121,9 @@ func (l *liveBytes) endBlock() {
 	b.reset()
 }
 
-func (l *liveBytes) total() uint64 { return l.ended + l.block.recordBytes }
+// breakEven returns the size of the tables above which a compaction of these records pays. It is twice their own for
+// tiny ones, and five quarters for large ones, which are cheap to copy.
+func (l *liveBytes) breakEven() uint64 {
+	live := l.ended + l.block.recordBytes
+	return live + min(live, live/rewrittenPerFreed+l.records*recordRewriteBytes)
+}

@@ -233,6 +233,9 @@ const (
 const (
 	// minDeadBytes is the smallest gain that is worth a compaction, which also rewrites level 0.
 	minDeadBytes = 8 << 20
+	// A compaction may copy rewrittenPerFreed live bytes for each that it frees, and must free recordRewriteBytes more for
+	// each record. The margin also keeps errors of the estimate from making live values look dead.
+	rewrittenPerFreed, recordRewriteBytes = 4, 64
 	// A probe reads between minWeighedBytes and maxWeighedBytes in each direction.
 	minWeighedBytes, maxWeighedBytes = 256 << 10, 128 << 20
 	// minWeighedRatio is the best compression that a probe credits to live records. It bounds how many it must unpack.
