@@ -51,7 +51,7 @@ func (w *worker) joinServices() {
 	w.cuts = s.services.cuts.NewWorker(func(view engine.FixedView) { w.applier.jobs.post(job{task: dropPin{view}}) })
 	w.upkeep = upkeep.NewRunner(upkeep.Config{
 		Replicas: eachReplica(w, func(h *replicaHandle) *upkeep.Replica { return h.upkeep }),
-		Workers:  s.config.Workers, Elapsed: s.config.Raft.Elapsed, Clock: s.config.Raft.Clock, TargetLevel: w.targetLevel, HasRouters: s.config.HasRouters,
+		Workers:  s.config.Workers, Elapsed: s.config.Raft.Elapsed, TargetLevel: w.targetLevel, HasRouters: s.config.HasRouters,
 		WantsMajority:  func() bool { return s.Durability.wantsMajority() },
 		CountStepBytes: int64(s.config.CountStepBytes), Reclaimed: s.metrics.collections.reclaimed, Log: s.log,
 	})

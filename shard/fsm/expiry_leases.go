@@ -1,6 +1,9 @@
 package fsm
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -37,6 +40,30 @@ func (m *Machine) AddGrace(due []command.Command, last Interruption) error {
 		}
 	}
 	return nil
+}
+
+// WithoutLeases takes the leases out of a result of [Machine.Due]. The next search finds them again.
+func (m *Machine) WithoutLeases(due Expired) (rest Expired, err error) {
+	for _, c := range due.Commands {
+		c.Writes = slices.DeleteFunc(c.Writes, func(reap command.Command) bool {
+			isLease, failure := m.isLease(reap.Key)
+			err = cmp.Or(err, failure)
+			return isLease
+		})
+		if c.Kind != command.Batch || len(c.Writes) > 0 {
+			rest.Commands, rest.OldestMs, rest.More = append(rest.Commands, c), due.OldestMs, due.More
+		}
+	}
+	return rest, err
+}
+
+func (m *Machine) isLease(key []byte) (bool, error) {
+	if leaseKey, isTimer := etcd.LeaseOfTimer(key); isTimer {
+		stored, err := m.read(leaseKey) // The timer of the history has none.
+		return stored != nil, err
+	}
+	stored, _, err := records{m}.glance(key)
+	return stored != nil && stored.IsLease, err
 }
 
 // gracePeriodMs is longer for the long leases of an etcd, because not all of its clients repeat a renewal that has failed.

@@ -103,6 +103,30 @@ func TestEndlessInterruptionsEndALeaseUnlessItIsRenewed(t *testing.T) {
 	}
 }
 
+func TestOtherKeysAreReapedWhileLeasesAreHeld(t *testing.T) {
+	s := newLeaseScene(t)
+	for _, wantCommands := range []int{1, 0} {
+		s.commit()
+		due, err := s.machine.Due(s.now, 1)
+		if err == nil {
+			due, err = s.machine.WithoutLeases(due)
+		}
+		if err != nil || len(due.Commands) != wantCommands {
+			t.Fatalf("%d commands are due, want %d: %v", len(due.Commands), wantCommands, err)
+		}
+		if wantCommands > 0 {
+			s.do(due.Commands...)
+		}
+	}
+	if s.stored("cache") != nil || s.stored("lock") == nil {
+		t.Error("only the plain key must be gone")
+	}
+	s.reap(Interruption{})
+	if s.stored("lock") != nil {
+		t.Error("the lease has not ended afterwards")
+	}
+}
+
 func TestAReadOnlyShardEndsNoLease(t *testing.T) {
 	s := newLeaseScene(t)
 	s.do(command.Command{Kind: command.SetMode, Value: command.Mode{Kind: command.ReadOnly, Epoch: 1}.AppendTo(nil)})

@@ -18,21 +18,25 @@ type expiry struct {
 
 func (e *expiry) Due() bool { return e.shard.NextExpiry() <= e.shard.Now() }
 
-// Begin does nothing while no renewal can get through, because a Reap could then commit and use up a lease's extensions.
-// Other keys can wait too, because reads hide them, and few are added meanwhile.
+// Begin leaves leases alone while no renewal can get through, because Reaps could commit and use up their extensions.
 func (e *expiry) Begin() Search {
 	now := e.shard.Now() // A pause before this line is an interruption, and one after it makes no further lease due.
-	if !e.runner.checkReach() || e.interruptions.refusesRenewals() {
-		return nil
-	}
-	last := e.interruptions.last()
+	holdsLeases, last := e.holdsLeases(), e.interruptions.last()
 	return func(m *fsm.Machine) (err error) {
 		e.found, err = m.Due(now, e.pace.commands(m.ExpiriesWritten(), fsm.MaxReap))
-		if err != nil {
-			return err
+		switch {
+		case err != nil:
+		case holdsLeases:
+			e.found, err = m.WithoutLeases(e.found)
+		default:
+			err = m.AddGrace(e.found.Commands, last)
 		}
-		return m.AddGrace(e.found.Commands, last)
+		return err
 	}
+}
+
+func (e *expiry) holdsLeases() bool {
+	return !e.runner.checkReach() || e.interruptions.refusesRenewals()
 }
 
 func (e *expiry) Commands() []command.Command {

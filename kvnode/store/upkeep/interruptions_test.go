@@ -19,7 +19,7 @@ func newInterruptible() *interruptible {
 	u, fakes := newRunner(1, 0)
 	s := &interruptible{fakeReplica: fakes[0]}
 	u.config.Elapsed = func() uint64 { return s.nowMs }
-	u.config.Clock, u.config.HasRouters = u.config.Elapsed, func() bool { return !s.isolated }
+	u.config.HasRouters = func() bool { return !s.isolated }
 	s.run(60_000)
 	return s
 }
@@ -48,19 +48,20 @@ func TestALeaderKnowsWhenRenewalsCouldLastNotGetThrough(t *testing.T) {
 		act        func(*interruptible)
 		interrupts bool
 	}{
-		"a brief stall":     {func(s *interruptible) { s.runWith(&s.stalled, 500) }, false},
-		"a brief pause":     {func(s *interruptible) { s.nowMs += 500 }, false},
-		"a stall":           {func(s *interruptible) { s.runWith(&s.stalled, 8000) }, true},
-		"a pause":           {func(s *interruptible) { s.nowMs += 8000 }, true},
-		"no router":         {func(s *interruptible) { s.runWith(&s.isolated, 8000) }, true},
-		"a new term":        {func(s *interruptible) { s.term++ }, true},
-		"a new mode":        {func(s *interruptible) { s.state.Mode.Kind = command.ReadOnly }, true},
-		"a new gate":        {func(s *interruptible) { s.state.Gates = "gate" }, true},
-		"a refused renewal": {func(s *interruptible) { s.NoteRefusedRenewal() }, true},
+		"a brief stall":      {func(s *interruptible) { s.runWith(&s.stalled, 500) }, false},
+		"a brief pause":      {func(s *interruptible) { s.nowMs += 500 }, false},
+		"a stall":            {func(s *interruptible) { s.runWith(&s.stalled, 8000) }, true},
+		"a pause":            {func(s *interruptible) { s.nowMs += 8000 }, true},
+		"a jump of the time": {func(s *interruptible) { s.jumpedMs += 8000 }, true},
+		"no router":          {func(s *interruptible) { s.runWith(&s.isolated, 8000); s.run(8000) }, true},
+		"a new term":         {func(s *interruptible) { s.term++ }, true},
+		"a new mode":         {func(s *interruptible) { s.state.Mode.Kind = command.ReadOnly }, true},
+		"a new gate":         {func(s *interruptible) { s.state.Gates = "gate" }, true},
+		"a refused renewal":  {func(s *interruptible) { s.NoteRefusedRenewal() }, true},
 	} {
 		s := newInterruptible()
-		c.act(s)
 		before := s.version
+		c.act(s)
 		s.run(3000)
 		last := s.interruptions.last()
 		isRecent := 2800 <= last.AgoMs && last.AgoMs <= 3000 && before <= last.Version && last.Version < s.version
@@ -83,19 +84,19 @@ func TestAnInterruptionThatLastsCoversAllLeases(t *testing.T) {
 	}
 }
 
-func TestNothingIsReapedWhileNoRenewalGetsThrough(t *testing.T) {
+func TestNoLeaseIsReapedWhileNoRenewalGetsThrough(t *testing.T) {
 	s := newInterruptible()
-	searches := func() bool { return s.tasks[expiring].Begin() != nil }
+	holds := s.tasks[expiring].(*expiry).holdsLeases
 	s.NoteRefusedRenewal()
-	if searches() {
-		t.Error("the leader searches just after it has refused a renewal")
+	if !holds() {
+		t.Error("the leader reaps leases just after it has refused a renewal")
 	}
 	s.run(2000)
-	if !searches() {
-		t.Error("the leader does not search again")
+	if holds() {
+		t.Error("the leader reaps no leases any more")
 	}
 	s.isolated = true
-	if searches() {
-		t.Error("the leader searches without a router")
+	if !holds() {
+		t.Error("the leader reaps leases without a router")
 	}
 }

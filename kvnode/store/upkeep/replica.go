@@ -155,7 +155,9 @@ func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task)
 //
 // Tick also takes a shard from Ending to Off. That needs no limit, because the sweep that began the Ending had one.
 func (r *Replica) Tick() {
-	r.interruptions.tick()
+	if r.host.Leads() {
+		r.interruptions.tick()
+	}
 	r.start(expiring)
 	r.start(reclaiming)
 	if r.majority.isEnding() {

@@ -17,8 +17,8 @@ type Config struct {
 	// Workers is the number of workers in the store, each with its own Runner. A Runner divides the store-wide limit
 	// maxRaises by this number to get its share.
 	Workers int
-	// Elapsed is the store's monotonic clock, and Clock its wall clock, in milliseconds.
-	Elapsed, Clock func() uint64
+	// Elapsed is the store's monotonic clock, in milliseconds.
+	Elapsed func() uint64
 	// HasRouters reports whether any router is connected to the store.
 	HasRouters func() bool
 	// TargetLevel returns the feature level to which shards should be raised. Below the floor, none is raised.
@@ -44,9 +44,8 @@ type Runner struct {
 	// Tick skips the search for these replicas.
 	countsDue   bool
 	targetLevel level.Level // the feature level to which shards are raised, cached from Config.TargetLevel
-	// checkedMs is the wall clock's time at the last call of checkReach, and hadRouters its result.
-	checkedMs  uint64
-	hadRouters bool
+	// checkedMs is the time of the last call of checkReach. aloneSinceMs is zero while the store has a router.
+	checkedMs, aloneSinceMs uint64
 
 	delays [kinds]delay
 }

@@ -22,13 +22,14 @@ type fakeReplica struct {
 	proposals                 []*fsm.Proposal
 	stage                     command.MajoritySync
 	term, applied, settled    uint64
+	jumpedMs                  uint64
 	lastIndex, version        uint64
 }
 
 func (f *fakeReplica) Leads() bool                     { return !f.follows }
 func (f *fakeReplica) Ended() bool                     { return f.ended }
 func (f *fakeReplica) Conditions() fitness.Conditions  { return f.conditions }
-func (f *fakeReplica) Now() uint64                     { return 1 }
+func (f *fakeReplica) Now() uint64                     { return f.jumpedMs + f.runner.config.Elapsed() }
 func (f *fakeReplica) NextExpiry() uint64              { return fsm.NoneDue }
 func (f *fakeReplica) CountExpired(*fsm.Proposal)      {}
 func (f *fakeReplica) ResetTarget() uint64             { return 0 }
@@ -68,7 +69,7 @@ func newRunner(replicas int, target level.Level) (*Runner, []*fakeReplica) {
 	all, fakes := make([]*Replica, replicas), make([]*fakeReplica, replicas)
 	u := NewRunner(Config{
 		Replicas: slices.Values(all), Workers: maxRaises / 2,
-		Elapsed: func() uint64 { return 1 }, Clock: func() uint64 { return 1 }, TargetLevel: func() level.Level { return target },
+		Elapsed: func() uint64 { return 1 }, TargetLevel: func() level.Level { return target },
 		WantsMajority: func() bool { return false }, HasRouters: func() bool { return true },
 	})
 	for i := range all {
