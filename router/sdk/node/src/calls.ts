@@ -58,8 +58,9 @@ export async function getAtOneMoment(
   });
 }
 
-export async function write(cluster: Cluster, op: Write, deadline: number): Promise<Outcome> {
-  return decodeWrite(await cluster.call(op.op, encodeWrite(op), true, deadline));
+/** With lease, an outage does not expire the key. */
+export async function write(cluster: Cluster, op: Write, deadline: number, lease = false): Promise<Outcome> {
+  return decodeWrite(await cluster.call(op.op, encodeWrite(op, lease), true, deadline));
 }
 
 /** Sends temporarily refused writes again, but not the others, which their shards may have applied. */

@@ -43,13 +43,19 @@ function retryPauseMs(): number {
   return 50 + 100 * Math.random();
 }
 
-/** Tries to create a key with a value that no other claim has. It makes one claim at most. */
+function lossOf(renewal: Outcome): string {
+  return renewal.previous ? "another process has written its key" : "its key was removed";
+}
+
+/** Tries to create a key with a value that no other claim has. At most one of its claims is valid. */
 export class Contender {
   readonly owner: Buffer;
   readonly ttlMs: number;
   readonly validityMs: number;
   #uncertain = false; // the key may have the owner's value, although no claim has begun
   #holder?: KeyValue; // at the last attempt
+  /** The latest claim, until it is released. */
+  latest?: { claim: Claim; end: AbortController };
 
   constructor(
     readonly cluster: Cluster,
@@ -120,6 +126,7 @@ export class Contender {
       this.cluster,
       { op: "expire", key, ttlMs, when: { value: owner } },
       this.cluster.deadline(timeoutMs),
+      true,
     );
   }
 
@@ -153,6 +160,7 @@ export class Contender {
         this.cluster,
         { op: "put", key: this.key, value: this.owner, ttlMs: this.ttlMs, when },
         deadline,
+        true,
       );
     } catch (error) {
       if (!(error instanceof RefusedError)) this.#uncertain = true;
@@ -211,6 +219,7 @@ export class Claim {
   ) {
     this.held = { key: contender.key, when: { value: contender.owner } };
     this.#contender = contender;
+    contender.latest = { claim: this, end: this.#end };
     this.#sinceRenewal = sinceSent;
     void detached(() => this.#keepRenewing());
   }
@@ -226,9 +235,36 @@ export class Claim {
     this.signal.throwIfAborted();
   }
 
+  /**
+   * Continues a claim that could not be renewed in time, and waits through an outage for that, or until the signal
+   * aborts. If no other process has had the key, it returns a new claim with the same fence, and otherwise throws
+   * ClaimLostError. Releasing either claim releases both. A valid claim returns itself.
+   */
+  async resume(signal?: AbortSignal): Promise<Claim> {
+    this.#lapseIfDue();
+    if (!this.signal.aborted) return this;
+    const contender = this.#contender;
+    while (contender.latest?.claim === this) {
+      signal?.throwIfAborted();
+      const sinceSent = startStopwatch();
+      let outcome: Outcome;
+      try {
+        outcome = await contender.renew(contender.validityMs / 2);
+      } catch (error) {
+        if (!mayPass(own(error))) throw error;
+        await sleep(retryPauseMs());
+        continue;
+      }
+      if (!outcome.applied) throw new ClaimLostError("LOST", lossOf(outcome));
+      if (contender.latest?.claim === this) return new Claim(contender, sinceSent, this.fence);
+    }
+    throw this.signal.reason;
+  }
+
   /** Ends the claim, and removes its key unless a successor has it. After an error the key expires. */
   async release(): Promise<void> {
-    this.#end.abort(new ClaimLostError("RELEASED", "the claim was released"));
+    this.#contender.latest?.end.abort(new ClaimLostError("RELEASED", "the claim was released"));
+    this.#contender.latest = undefined;
     await this.#contender.removeKey();
   }
 
@@ -255,8 +291,8 @@ export class Claim {
       if (signal.aborted || isClosed) continue;
       const sinceSent = startStopwatch();
       try {
-        const { applied, previous } = await this.#contender.renew(Math.max(1, this.#remainingMs()));
-        if (!applied) this.#lose(previous ? "another process has written its key" : "its key was removed");
+        const outcome = await this.#contender.renew(Math.max(1, this.#remainingMs()));
+        if (!outcome.applied) this.#lose(lossOf(outcome));
         this.#lapseIfDue();
         this.#sinceRenewal = sinceSent;
         this.#failure = undefined;

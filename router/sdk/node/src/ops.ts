@@ -111,10 +111,14 @@ function parseVersion(version: unknown): unknown {
   return isVersion ? BigInt(version) : version;
 }
 
-function encodeExpiry(ttlMs: number | undefined, keep = false): MessageInitShape<typeof pb.ExpirySchema> | undefined {
+function encodeExpiry(
+  ttlMs: number | undefined,
+  keep = false,
+  lease = false,
+): MessageInitShape<typeof pb.ExpirySchema> | undefined {
   if (ttlMs === undefined) return keep ? { is: { case: "keep", value: true } } : undefined;
   if (keep) throw new TypeError("give ttlMs or keepTtl, not both");
-  return { is: { case: "ttlMs", value: BigInt(positive("ttlMs", ttlMs)) } };
+  return { is: { case: "ttlMs", value: BigInt(positive("ttlMs", ttlMs)) }, lease };
 }
 
 /** A number from 2^53 on may have been rounded already. */
@@ -125,13 +129,13 @@ export function encodeDelta(delta: bigint | number): bigint {
 }
 
 /** Returns the field of the operation, which is the same in a request and in a batch. */
-export function encodeWrite(write: Write) {
+export function encodeWrite(write: Write, lease = false) {
   const key = toBytes(write.key);
   // Undefined is refused, because it is what get returns for an absent key.
   const condition = "when" in write ? encodeCondition(write.when) : undefined;
   switch (write.op) {
     case "put": {
-      const expiry = encodeExpiry(write.ttlMs, write.keepTtl);
+      const expiry = encodeExpiry(write.ttlMs, write.keepTtl, lease);
       const { returnPrevious } = write;
       return { case: "put", value: { key, condition, value: toBytes(write.value), expiry, returnPrevious } } as const;
     }
@@ -143,7 +147,7 @@ export function encodeWrite(write: Write) {
       const expiry =
         write.ttlMs === null
           ? ({ is: { case: "never", value: true } } as const)
-          : encodeExpiry(positive("ttlMs", write.ttlMs));
+          : encodeExpiry(positive("ttlMs", write.ttlMs), false, lease);
       return { case: "expire", value: { key, condition, expiry } } as const;
     }
     default:

@@ -516,6 +516,36 @@ test("a claim is not renewed after its client is closed", async (t) => {
   assert.throws(() => claim.check(), { name: "ClaimLostError", message: /client is closed/ });
 });
 
+test("a lapsed claim is resumed only while it has its key", async (t) => {
+  let answer = applied;
+  const leases: unknown[] = [];
+  const serve = answerEach((request) => {
+    const { call } = request;
+    if (call.case === "put" || call.case === "expire") leases.push(call.value.expiry?.lease);
+    return answer(request);
+  });
+  const { kv } = await connectToFake(t, serve);
+  const keepAlive = setInterval(() => {}, 1000); // a claim does not keep the process alive
+  t.after(() => clearInterval(keepAlive));
+  const lockAndLapse = async () => {
+    const claim = await kv.lock("k", { ttlMs: 3000 });
+    answer = () => refused(pb.Reason.BUSY);
+    await once(claim.signal, "abort");
+    answer = applied;
+    return claim;
+  };
+  const first = await lockAndLapse();
+  const second = await first.resume();
+  second.check();
+  await assert.rejects(first.resume(), { name: "ClaimLostError" });
+  await first.release();
+  assert.throws(() => second.check(), { reason: "RELEASED" });
+  const third = await lockAndLapse();
+  answer = () => ({ case: "expire", value: {} });
+  await assert.rejects(third.resume(), { message: /was removed/ });
+  assert.deepEqual(new Set(leases), new Set([true]));
+});
+
 test("a delta that is no exact integer of 64 bits is refused", async (t) => {
   const { kv } = await connectToFake(t, () => {});
   for (const delta of [2n ** 63n, 2 ** 53, 0.5, "" as never]) {

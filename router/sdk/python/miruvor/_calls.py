@@ -26,9 +26,12 @@ async def get(
     return decode_get(key, (await cluster.call("get", request, False, deadline)).get)
 
 
-async def write(cluster: Cluster, op: Write, deadline: float) -> Outcome:
+async def write(cluster: Cluster, op: Write, deadline: float, *, lease: bool = False) -> Outcome:
+    """With lease, the op must be a Put or an Expire with a TTL. An outage then does not expire the key."""
     request = pb.Request()
     encode_write(op, request)
+    if lease:
+        (request.put if request.HasField("put") else request.expire).expiry.lease = True
     return decode_write(await cluster.call(request.WhichOneof("call") or "", request, True, deadline))
 
 

@@ -34,7 +34,7 @@ class _Stopwatch:
 
 
 class Contender:
-    """Tries to create a key with a value that no other claim has. It makes one claim at most."""
+    """Tries to create a key with a value that no other claim has. At most one of its claims is valid."""
 
     def __init__(self, cluster: Cluster, key: bytes, suffix: bytes, ttl: Duration, margin: Duration | None) -> None:
         self.cluster = cluster
@@ -46,6 +46,7 @@ class Contender:
             raise ValueError("ttl must exceed the margin by 0.1 s; by default that is 1 s and a tenth of ttl")
         self._uncertain = False  # the key may have the owner's value, although no claim has begun
         self._holder: Record | None = None  # at the last attempt
+        self.claim: AsyncClaim | None = None  # the latest, until it is released
 
     async def acquire(self, timeout: Duration | None) -> "AsyncClaim":
         try:
@@ -85,8 +86,9 @@ class Contender:
         was_uncertain, self._uncertain = self._uncertain, True
         # Half of the validity remains for the first renewal.
         deadline = self.cluster.deadline(self.validity / 2)
+        put = Put(self.key, self.owner, ttl=self.ttl, when=when)
         try:
-            return await _calls.write(self.cluster, Put(self.key, self.owner, ttl=self.ttl, when=when), deadline)
+            return await _calls.write(self.cluster, put, deadline, lease=True)
         except RefusedError:
             self._uncertain = was_uncertain
             raise
@@ -111,6 +113,15 @@ class Contender:
             with suppress(Error):  # then the key expires
                 await self.remove_key(_limits.CLEANUP_TIMEOUT)
 
+    async def renew(self, timeout: float) -> Outcome:
+        renewal = Expire(self.key, self.ttl, when=Value(self.owner))
+        return await _calls.write(self.cluster, renewal, self.cluster.deadline(timeout), lease=True)
+
+    def end_claim(self) -> None:
+        if self.claim:
+            self.claim._finish("RELEASED", "the claim was released")
+        self.claim = None
+
     async def remove_key(self, timeout: float | None) -> None:
         await _calls.write(self.cluster, Delete(self.key, when=Value(self.owner)), self.cluster.deadline(timeout))
 
@@ -131,6 +142,7 @@ class AsyncClaim:
         # A comparison for txn that holds only while the key is this claim's.
         self.held: dict[str | bytes, Condition] = {contender.key: Value(contender.owner)}
         self._contender = contender
+        contender.claim = self
         self._renewed = sent
         self._failure: Error | None = None  # of the last renewal
         self._end: ClaimLostError | None = None
@@ -151,10 +163,36 @@ class AsyncClaim:
         """Returns when the claim ends."""
         await self._ended.wait()
 
+    async def resume(self, timeout: Duration | None = None) -> "AsyncClaim":
+        """Continues a claim that could not be renewed in time, and waits through an outage for that.
+
+        If no other process has had the key, it returns a new claim with the same fence, and otherwise raises
+        ClaimLostError. Releasing either claim releases both. A valid claim returns itself.
+        """
+        self._lapse_if_due()
+        if not self._end:
+            return self
+        contender = self._contender
+        async with asyncio.timeout(None if timeout is None else to_seconds("timeout", timeout)):
+            while contender.claim is self:
+                sent = _Stopwatch()
+                try:
+                    outcome = await contender.renew(contender.validity / 2)
+                except Error as error:
+                    if not may_pass(error):
+                        raise
+                    await asyncio.sleep(_retry_pause())
+                    continue
+                if not outcome.applied:
+                    raise ClaimLostError("LOST", _loss_of(outcome))
+                if contender.claim is self:
+                    return AsyncClaim(contender, sent, self.fence)
+        raise self._end
+
     async def release(self) -> None:
         """Ends the claim, and removes its key unless a successor has it. After an error the key expires."""
         self._block = None
-        self._finish("RELEASED", "the claim was released")
+        self._contender.end_claim()
         await self._contender.remove_key(None)
 
     async def __aenter__(self) -> Self:
@@ -175,14 +213,14 @@ class AsyncClaim:
         """Ends a block that has raised the error, if any."""
         self._lapse_if_due()
         loss = self._end if self._end and self._end.reason == "LOST" else None
-        self._finish("RELEASED", "the claim was released")
+        self._contender.end_claim()
         await self._try_remove_key(_limits.CLEANUP_TIMEOUT if loss or error else None)
         if loss and error is None:
             raise loss
 
     def _abandon(self) -> None:
         """Releases the claim for a thread that was interrupted, and cannot wait for that."""
-        self._finish("RELEASED", "the claim was released")
+        self._contender.end_claim()
         if self._removal is None:
             self._removal = asyncio.create_task(self._try_remove_key(None))
 
@@ -194,7 +232,6 @@ class AsyncClaim:
 
     async def _renew(self) -> None:
         contender = self._contender
-        renewal = Expire(contender.key, contender.ttl, when=Value(contender.owner))
         while True:
             wait = _retry_pause() if self._failure else contender.validity / 4 - self._renewed.elapsed()
             await asyncio.sleep(min(wait, self._remaining()))
@@ -210,15 +247,13 @@ class AsyncClaim:
                 self._lapse_if_due()
                 return
             try:
-                outcome = await _calls.write(contender.cluster, renewal, contender.cluster.deadline(remaining))
+                outcome = await contender.renew(remaining)
             except Error as error:
                 self._failure = error
                 continue
             self._lapse_if_due()
             if not outcome.applied:
-                self._finish(
-                    "LOST", "another process has written its key" if outcome.previous else "its key was removed"
-                )
+                self._finish("LOST", _loss_of(outcome))
             if self._end:
                 return
             self._failure = None
@@ -240,6 +275,10 @@ class AsyncClaim:
         self._renewals.cancel()
         if self._block:
             self._block.reschedule(0)
+
+
+def _loss_of(renewal: Outcome) -> str:
+    return "another process has written its key" if renewal.previous else "its key was removed"
 
 
 def _retry_pause() -> float:

@@ -306,6 +306,19 @@ class Claim:
             return True
         return False
 
+    def resume(self, timeout: Duration | None = None) -> "Claim":
+        """Continues a claim that could not be renewed in time, and waits through an outage for that.
+
+        If no other process has had the key, it returns a new claim with the same fence, and otherwise raises
+        ClaimLostError. Releasing either claim releases both. A valid claim returns itself.
+        """
+
+        async def resume() -> Claim:
+            claim = await self._claim.resume(timeout)
+            return self if claim is self._claim else Claim(claim)
+
+        return _background.run(resume(), undo=_abandon)
+
     def release(self) -> None:
         """Ends the claim, and removes its key unless a successor has it. After an error the key expires."""
         try:

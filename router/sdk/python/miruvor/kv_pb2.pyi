@@ -256,19 +256,22 @@ class Expiry(google.protobuf.message.Message):
     AT_MS_FIELD_NUMBER: builtins.int
     KEEP_FIELD_NUMBER: builtins.int
     NEVER_FIELD_NUMBER: builtins.int
+    LEASE_FIELD_NUMBER: builtins.int
     ttl_ms: builtins.int
     at_ms: builtins.int
     keep: builtins.bool
     never: builtins.bool
+    lease: builtins.bool
     def __init__(self,
         *,
         ttl_ms: builtins.int = ...,
         at_ms: builtins.int = ...,
         keep: builtins.bool = ...,
         never: builtins.bool = ...,
+        lease: builtins.bool = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["at_ms",b"at_ms","is",b"is","keep",b"keep","never",b"never","ttl_ms",b"ttl_ms"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["at_ms",b"at_ms","is",b"is","keep",b"keep","never",b"never","ttl_ms",b"ttl_ms"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["at_ms",b"at_ms","is",b"is","keep",b"keep","lease",b"lease","never",b"never","ttl_ms",b"ttl_ms"]) -> None: ...
     def WhichOneof(self, oneof_group: typing_extensions.Literal["is",b"is"]) -> typing.Optional[typing_extensions.Literal["ttl_ms","at_ms","keep","never"]]: ...
 global___Expiry = Expiry
 

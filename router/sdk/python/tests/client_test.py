@@ -204,6 +204,30 @@ class OnACluster(unittest.IsolatedAsyncioTestCase):
         write.assert_not_called()
         self.assertRaisesRegex(miruvor.ClaimLostError, "client is closed", claim.check)
 
+    async def test_a_lapsed_claim_is_resumed_only_while_it_has_its_key(self) -> None:
+        async def lapse(claim: miruvor.AsyncClaim) -> None:
+            with patch.object(_calls, "write", side_effect=miruvor.UnknownOutcomeError("CONNECTION_LOST", "planted")):
+                await claim.wait()
+
+        with patch.object(self.kv._cluster, "call", wraps=self.kv._cluster.call) as call:
+            first = await self.kv.lock(self.key, ttl=600, margin=598)
+            await lapse(first)
+            second = await first.resume()
+        put, renewal = call.call_args_list[0].args[1].put, call.call_args_list[-1].args[1].expire
+        self.assertTrue(put.expiry.lease and renewal.expiry.lease)
+        second.check()
+        self.assertEqual(second.fence, first.fence)
+        with self.assertRaises(miruvor.ClaimLostError):
+            await first.resume()
+        await first.release()
+        self.assertRaisesRegex(miruvor.ClaimLostError, "released", second.check)
+
+        third = await self.kv.lock(self.key, ttl=600, margin=598)
+        await lapse(third)
+        await self.kv.put(self.key, "successor")
+        with self.assertRaisesRegex(miruvor.ClaimLostError, "another process"):
+            await third.resume()
+
     async def test_a_lost_claim_cancels_its_block(self) -> None:
         with self.assertRaisesRegex(miruvor.ClaimLostError, "another process"):
             async with await self.kv.lock(self.key, ttl=4):
