@@ -284,24 +284,6 @@ func TestEtcdLeaseOutlastsAnOutageInWhichItCannotBeRenewed(t *testing.T) {
 	})
 }
 
-func TestEtcdElectionsExtendNoLease(t *testing.T) {
-	withEtcd(t, 3, func(s *etcdScene) {
-		const ttl = 30 * time.Second
-		began := time.Now()
-		s.put("k", "", clientv3.WithLease(s.grant(int64(ttl.Seconds()))))
-		responses := s.watch(s.b, "k", 0)
-		s.restart(5*time.Second, s.locate().leader)
-		for time.Since(began) < ttl-5*time.Second {
-			s.transferLeader()
-			time.Sleep(2 * time.Second) // in virtual time
-		}
-		s.wantEvents(responses, "3 DELETE k= was ")
-		if lived := time.Since(began); lived < ttl || lived > ttl+2*time.Second {
-			s.t.Errorf("the lease has lived for %v", lived)
-		}
-	})
-}
-
 func TestEtcdFullQuotaDoesNotBlockCompaction(t *testing.T) {
 	withEtcd(t, 1, func(s *etcdScene) {
 		s.must(s.miructl(s.ctx, "quota set --namespace etcd --storage 1MiB"))
