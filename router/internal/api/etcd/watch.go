@@ -21,7 +21,7 @@ import (
 // The limits and times of watches.
 const (
 	// memory.EtcdWatchBytes covers freeKeyBytes for a watch's keys, which count twice for the allocator's rounding.
-	freeKeyBytes = 256
+	freeKeyBytes = 64
 	// watchedRangeBytes is what a range takes in the indexes beyond a key.
 	watchedRangeBytes = 512
 	// compactedIDBytes is the memory of an element of watchStream.compacted.
