@@ -83,7 +83,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.IntVar(&c.StreamsPerStore, "streams-per-store", defaults.StreamsPerStore, "`streams` to each store, 1 to 4")
 	f.IntVar(&c.MaxScans, "max-scans", defaults.MaxScans, "maximum concurrent `scans`; more are answered BUSY")
 	f.IntVar(&c.ScanWindowBytes, "scan-window-bytes", 0, "`bytes` that one scan buffers (default 1/256 of --memory, at most 8 MiB)")
-	f.IntVar(&c.MaxWatches, "max-watches", 0, "maximum open `watches`; further ones are sent to another router (default 128 per MiB of --memory, at most 1,000,000)")
+	f.IntVar(&c.MaxWatches, "max-watches", 0, "maximum open `watches`; more go to other routers (default 128 per MiB of --memory, at most 1,000,000)")
 	f.DurationVar(&c.LeaveDelay, "leave-delay", 0, "`time` to keep serving after a stop signal while reporting not ready, so load balancers notice")
 	f.DurationVar(&c.StopTimeout, "stop-timeout", defaults.StopTimeout, "how long to wait for requests in flight when stopping")
 }

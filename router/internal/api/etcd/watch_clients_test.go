@@ -33,9 +33,9 @@ func TestEtcdsClientLeavesAFullRouterWithAllItsWatches(t *testing.T) {
 			p := openPort(t, c.full)
 			p.must(p.put("k", "takes a connection"))
 			var streams atomic.Int64
-			count := func(ctx context.Context, d *grpc.StreamDesc, to *grpc.ClientConn, name string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
+			count := func(ctx context.Context, d *grpc.StreamDesc, to *grpc.ClientConn, m string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
 				streams.Add(1)
-				return open(ctx, d, to, name, o...)
+				return open(ctx, d, to, m, o...)
 			}
 			client, err := clientv3.New(clientv3.Config{
 				Endpoints: []string{p.Router.EtcdAddr()}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(count)},
