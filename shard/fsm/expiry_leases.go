@@ -13,7 +13,8 @@ import (
 
 // Interruption is the end of the last period in which the owners of leases may have been unable to renew them (E11).
 type Interruption struct {
-	AgoMs uint64
+	// AgoMs is negative while clients are still expected to be reconnecting.
+	AgoMs int64
 	// Version is that of the shard's newest write at that time. A lease with a higher one has been renewed since.
 	Version uint64
 }
@@ -34,8 +35,8 @@ func (m *Machine) AddGrace(due []command.Command, last Interruption) error {
 			if err != nil {
 				return err
 			}
-			if last.AgoMs < periodMs {
-				reap.Expiry = command.Expiry{Lifetime: command.For, Ms: periodMs - last.AgoMs, IsLease: true}
+			if leftMs := int64(periodMs) - last.AgoMs; leftMs > 0 {
+				reap.Expiry = command.Expiry{Lifetime: command.For, Ms: uint64(leftMs), IsLease: true}
 			}
 		}
 	}

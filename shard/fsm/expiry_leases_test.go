@@ -59,6 +59,7 @@ func TestOnlyALeaseFromBeforeAnInterruptionGetsTheRestOfItsGracePeriod(t *testin
 		wantMs uint64
 	}{
 		"just now":           {justNow, 10_000},
+		"in 20 s":            {Interruption{AgoMs: -20_000, Version: math.MaxUint64}, 30_000},
 		"3 s ago":            {Interruption{AgoMs: 3000, Version: math.MaxUint64}, 7000},
 		"10 s ago":           {Interruption{AgoMs: 10_000, Version: math.MaxUint64}, 0},
 		"before the renewal": {Interruption{}, 0},

@@ -55,11 +55,11 @@ func (i *interruptions) noteUntil(endMs uint64) {
 // last takes an interruption that still lasts for one that has just ended.
 func (i *interruptions) last() fsm.Interruption {
 	i.checkTime()
+	agoMs := int64(i.config.Elapsed() - i.endMs)
 	if i.probe.isSlow || i.applied.term != i.shard.Term() {
-		return fsm.Interruption{Version: math.MaxUint64}
+		return fsm.Interruption{AgoMs: min(agoMs, 0), Version: math.MaxUint64}
 	}
-	now := i.config.Elapsed()
-	return fsm.Interruption{AgoMs: now - min(now, i.endMs), Version: i.version}
+	return fsm.Interruption{AgoMs: agoMs, Version: i.version}
 }
 
 func (i *interruptions) checkTime() {

@@ -13,8 +13,8 @@ const (
 	// slowMs is the shortest delay that counts as an interruption. Clients of etcd renew its shortest lease 1.3 s before
 	// the deadline.
 	slowMs = 1000
-	// maxReconnectMs bounds how long the loss of all routers counts after their return. The extensions of a lease must
-	// suffice for it.
+	// maxReconnectMs bounds how long the loss of all routers counts after their return. With the grace period, that
+	// covers the pauses of gRPC in an outage of a minute.
 	maxReconnectMs = 40_000
 	// maxCommandsPerStep lets a step keep up with 65,536 writes in flight to one shard.
 	maxCommandsPerStep = 256
