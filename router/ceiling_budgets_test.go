@@ -55,6 +55,7 @@ var exemptBudgets = map[string]string{
 	"watch.unlimited":        "each of the router's own watches holds one message at a time",
 	"router.runner.Held":     "joins the account that its protocol names",
 	"dispatch.requests":      "counts requests, for which their listeners are charged",
+	"dispatch.renewals":      "counts renewals, for which their listeners are charged",
 	"dispatch.waiting":       "is a part of dispatch.requests",
 	"rpc.unary":              "is a part of dispatch.requests",
 	"rpc.waiting":            "is a part of dispatch.requests",
