@@ -32,7 +32,7 @@ func (r *Request) scanPage() {
 }
 
 // readPage reads one page of a scan. It uses a single iterator, so the page shows one point in time even while the
-// shard is being written.
+// shard is being written. A page of an etcd's entries is the exception, and relies on its bound instead (E18).
 func (r *Request) readPage(from engine.FixedView, ask *kvpb.ScanPageRequest, at readTime) (*kvpb.ScanPageResponse, error) {
 	if ask.Etcd != nil {
 		return r.readEtcdPage(from, ask)

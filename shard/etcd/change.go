@@ -2,8 +2,8 @@ package etcd
 
 import "slices"
 
-// Entry is the state of a key after one of its changes, without the value. The key's `k` record is the entry of its
-// latest change.
+// Entry is the state of a key after one of its changes, without the value. The entry of its latest change is the key's
+// `k` record, or without one its `d` record (E17).
 type Entry struct {
 	// At is the position of the change, so At.Revision is etcd's mod_revision.
 	At Position
@@ -76,7 +76,7 @@ func (e *Entry) successor(at Position) Entry {
 
 const usualEntryBytes = 47
 
-// Encode returns the value of a `k` record.
+// Encode returns the value of a `k` or `d` record.
 func (e *Entry) Encode() []byte {
 	out := newEncoder(usualEntryBytes)
 	out.entry(e)

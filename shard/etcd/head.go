@@ -22,8 +22,8 @@ type Head struct {
 	HistoryMs uint64
 
 	Stamp Stamp
-	// Era differs after each jump, and between namespaces that have had the same name. The record at a position never
-	// changes within an era, so a cache of changes must be keyed by both.
+	// Era differs after each jump, and between namespaces that have had the same name. A position may hold another record
+	// in another era. So it may after a return to snapshots, which keeps the era, so a cache needs more in its key (E13).
 	Era uint64
 	// Jumps counts the jumps and the skips.
 	Jumps uint64
