@@ -163,6 +163,8 @@ const (
 	maxReservedBytes = 2 << 20
 	// maxRenewalBytes is the size up to which the renewal of a lease may pass other requests.
 	maxRenewalBytes = 16 << 10
+	// minRenewalWaitMs is how long a renewal must have waited in vain to count as an interruption of its shard's leases.
+	minRenewalWaitMs = 250
 )
 
 // Limits on one page of a scan (pages.go).
