@@ -38,10 +38,10 @@ func (c *clock) routerMs() uint64 { return uint64(c.began.UnixMilli()) }
 
 // learn derives a shard's current time from the response r, and records it for the given partition hash. The time is
 // the key's expiry time minus its remaining TTL. learn does nothing if the key has no expiry, or if the shard's time
-// is already known.
+// is already known. A lease can outlive its expiry time, and then only r.NowMs is right.
 func (c *clock) learn(hash partition.Hash, r *kvpb.GetResponse) {
 	if r.ExpiryMs != 0 && c.shardMs(hash) == 0 {
-		c.set(hash, r.ExpiryMs-r.TtlMs)
+		c.set(hash, max(r.NowMs, r.ExpiryMs-r.TtlMs))
 	}
 }
 
