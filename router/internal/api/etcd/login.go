@@ -42,7 +42,11 @@ func (s *Server) identify(ctx context.Context, from *peer.Peer, headers metadata
 	case access.IsToken(token):
 		caller.PresentCredentials(access.Credentials{Secret: token})
 	case isBasic(token):
-		caller.Present(secured, token)
+		// Ignored credentials must not hide a tenant's certificate, or its client would reach the default etcd.
+		basic, _ := access.ParseHeader(token)
+		if policy := s.config.Guard.Policy(); policy == nil || policy.Enabled() || policy.MayBelongToNamespace(basic) {
+			caller.PresentCredentials(basic)
+		}
 	case token != "":
 		caller.PresentCredentials(access.TicketCredentials(token))
 	}

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/security/authority"
@@ -73,4 +74,19 @@ func TestAConnectionEndsWithItsCertificateAndTheNextHasTheRenewedOne(t *testing.
 		_, err = pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{}, grpc.WaitForReady(true))
 		p.must(err)
 	})
+}
+
+func TestIgnoredBasicCredentialsLeaveTheChoiceToTheCertificate(t *testing.T) {
+	ca, policy, listed := tlstest.NewAuthority(t), tenantsPolicy(), access.TenantCertificateName("shop")
+	access.Find(policy.Users, "shop").Certificates, policy.Enabled = []string{listed}, false
+	p := openWithTLS(t, ca, policy)
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", access.Credentials{User: "proxy", Secret: "secret"}.Header())
+	members := func(certificate string) (*pb.MemberListResponse, error) {
+		return pb.NewClusterClient(p.dial(ca.Client(t, certificate))).MemberList(ctx, &pb.MemberListRequest{})
+	}
+	if list, err := members(listed); list.GetHeader().GetClusterId() != 8 {
+		t.Errorf("the tenant gets %v, %v", list.GetHeader(), err)
+	}
+	_, err := members(access.TenantCertificateName("shop"))
+	p.wantStatus(err, codes.Unauthenticated, "is revoked")
 }
