@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/tap"
@@ -35,6 +36,7 @@ type httpHandler struct {
 
 func (s *Server) newHTTPHandler(methods []method, gateway *gateway, relayed *grpc.Server, gate *untrusted.Gate) *httpHandler {
 	h := &httpHandler{Server: s, gateway: gateway, grpc: relayed, gate: gate, streams: map[string]bool{}, running: semaphore.NewWeighted(math.MaxInt64)}
+	h.streams[healthpb.Health_Watch_FullMethodName] = true
 	for _, m := range methods {
 		h.streams["/"+m.service+"/"+m.name] = m.stream != nil
 	}
@@ -145,10 +147,15 @@ func (h *httpHandler) acceptGRPC(r *http.Request) (context.Context, error) {
 	})
 }
 
-// serveGRPC lifts the deadlines, because the gate and the pace bound a call of gRPC.
+// serveGRPC lifts the deadlines, because the gate and the pace bound a call of gRPC. Neither bounds the wait for a client to
+// take a small response. So a guest's call keeps a deadline, since all logins share the memory that it holds.
 func (h *httpHandler) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
-	_, _ = control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Time{}) // HTTP/2 has both
+	var end time.Time
+	if !h.streams[r.URL.Path] && trustOf(r.Context()) == untrusted.Unknown {
+		end = time.Now().Add(2 * partTimeout) // for the request, and for the response
+	}
+	_, _ = control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(end) // HTTP/2 has both
 	h.relay(w, r, nil)
 }
 

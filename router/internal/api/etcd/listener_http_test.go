@@ -1,7 +1,9 @@
 package etcd_test
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -13,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -196,4 +199,35 @@ func TestBasicCredentialsNeverLeadATenantToTheDefaultEtcd(t *testing.T) {
 	s.wantEtcd(basic("proxy", "secret"), 7)
 	s.wantEtcd(basic("shop", "shop"), 8)
 	s.wantError(rpctypes.ErrGRPCInvalidAuthToken)(s.etcdOf(basic("shop", "wrong")))
+}
+
+func TestAGuestThatTakesNoResponseLosesItsCall(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		p := openTenants(t)
+		conn, err := nettest.Dial(t.Context(), p.Router.EtcdAddr())
+		p.must(err)
+		defer conn.Close()
+		p.must(conn.SetDeadline(time.Now().Add(5 * time.Minute)))
+		var headers bytes.Buffer
+		encoder, frames := hpack.NewEncoder(&headers), http2.NewFramer(conn, conn)
+		for field := range strings.FieldsSeq(":method=POST :scheme=http :authority=localhost :path=/etcdserverpb.Auth/AuthStatus content-type=application/grpc") {
+			name, value, _ := strings.Cut(field, "=")
+			p.must(encoder.WriteField(hpack.HeaderField{Name: name, Value: value}))
+		}
+		_, err = io.WriteString(conn, http2.ClientPreface)
+		p.must(errors.Join(err,
+			frames.WriteSettings(http2.Setting{ID: http2.SettingEnablePush}, http2.Setting{ID: http2.SettingInitialWindowSize}),
+			frames.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: headers.Bytes(), EndHeaders: true}),
+			frames.WriteData(1, true, make([]byte, 5)))) // an empty request
+		for {
+			frame, err := frames.ReadFrame()
+			p.must(err)
+			switch frame := frame.(type) {
+			case *http2.PingFrame:
+				p.must(frames.WritePing(true, frame.Data))
+			case *http2.RSTStreamFrame:
+				return
+			}
+		}
+	})
 }
