@@ -73,7 +73,12 @@ type Cost struct {
 	IsRenewal bool
 	// Share is the tenant's part of Runner.Held. A protocol with that budget must set it.
 	Share *budget.Share
+	// PartBytes is the memory of the call's operations, which counts towards Runner.Held and towards no quota.
+	PartBytes int
 }
+
+// HeldBytes returns what the call takes of Runner.Held.
+func (c Cost) HeldBytes() int { return budget.Cost(c.Bytes) + budget.Cost(c.PartBytes) }
 
 // Call is an admitted call. If its row has Audit or its Runner has Held, it must end with [Call.Done].
 type Call struct {
@@ -172,7 +177,7 @@ func (row *Row[M]) charge(c Call, m M) *kvpb.ErrorDetail {
 
 // hold counts the request against Runner.Held until [Call.Done].
 func (c *Call) hold(of Cost) *kvpb.ErrorDetail {
-	held, cost := c.runner.Held, budget.Cost(of.Bytes)
+	held, cost := c.runner.Held, of.HeldBytes()
 	if !held.TryAcquireFor(of.Share, cost) {
 		return c.runner.Dispatcher.Reject(dispatch.CauseReceiving, dispatch.SlowRetryMS,
 			"running %s calls hold their namespace's share of %d MiB, this router's maximum%s: run fewer at once",

@@ -45,6 +45,9 @@ type call struct {
 	// keys and bytes are charged to the caller's rate quotas. Bytes is the size of the encoded request, and is refused
 	// above Config.MaxRequestBytes.
 	keys, bytes int
+	// partBytes is the memory of a Txn's parts. It is acquired together with the bytes, because Txns that held one while they
+	// waited for the other could block each other.
+	partBytes int
 	// lasting marks a stream, or a call that waits for other clients. It gets no default deadline, and its context is
 	// canceled when the router stops or the caller loses its etcd. context.Cause then gives the error for the client.
 	lasting bool
@@ -67,7 +70,7 @@ func (c call) cost() calls.Cost {
 	if c.isRenewal {
 		share = &c.shares.renewing
 	}
-	return calls.Cost{Requests: c.keys, Bytes: c.bytes, IsRenewal: c.isRenewal, Share: share}
+	return calls.Cost{Requests: c.keys, Bytes: c.bytes, IsRenewal: c.isRenewal, Share: share, PartBytes: c.partBytes}
 }
 
 func (c call) rangesNeeded() []guard.Range { return c.ranges }
@@ -85,6 +88,9 @@ func (s *Server) admit(ctx context.Context, c call) (_ context.Context, _ *space
 	needs := needsOf(guard.From(ctx), c.request)
 	sp := s.spaces.get(namespace.Name, namespace.ID)
 	c.ranges, c.shares = needs.ranges, &sp.shares
+	if c.partBytes > 0 && c.cost().HeldBytes() > s.config.Calls.Held.LargestShare() {
+		return nil, nil, nil, rpctypes.ErrGRPCRequestTooLarge
+	}
 	row := calls.Row[call]{Action: c.name, Ranges: call.rangesNeeded, Cost: call.cost}
 	admitted, d := row.Admit(ctx, s.config.Calls, c)
 	if d.GetReason() == kvpb.Reason_REASON_BUSY {

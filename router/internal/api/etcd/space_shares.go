@@ -131,12 +131,25 @@ func (s *Server) admitInTurn(ctx context.Context, row calls.Row[call], c call, d
 		}
 		defer func() { <-lock }()
 	}
-	for {
+	for awaitRoom(waiting, held, c.cost()) {
 		admitted, d = row.Admit(ctx, s.config.Calls, c)
 		if d.GetReason() != kvpb.Reason_REASON_BUSY || !pauseAfter(waiting, d) {
-			return admitted, d
+			break
 		}
 	}
+	return admitted, d
+}
+
+// awaitRoom waits until a call would fit into its share. Trying its admission instead would charge its rate quota each time.
+func awaitRoom(ctx context.Context, held *budget.Budget, of calls.Cost) bool {
+	const interval = 5 * time.Millisecond
+	for !held.TryAcquireFor(of.Share, of.HeldBytes()) {
+		if !pause(ctx, interval) {
+			return false
+		}
+	}
+	held.ReleaseFor(of.Share, of.HeldBytes())
+	return true
 }
 
 func (c call) locks() []chan struct{} {

@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/internal/budget"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -21,16 +20,11 @@ func (k kvService) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse
 	if size.scans > maxTxnScans {
 		return nil, rpctypes.ErrGRPCTooManyOps
 	}
-	ctx, sp, done, err := k.admit(ctx, call{name: "txn", keys: size.ops, bytes: proto.Size(req), request: req})
+	ctx, sp, done, err := k.admit(ctx, call{name: "txn", keys: size.ops, bytes: proto.Size(req), partBytes: size.parts * txnPartBytes, request: req})
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	held := budget.Cost(size.parts * txnPartBytes)
-	if err := k.awaitHeld(ctx, &sp.shares, held); err != nil {
-		return nil, err
-	}
-	defer k.config.Calls.Held.ReleaseFor(&sp.held, held)
 	run := sp.readTxn
 	if size.writes {
 		run = sp.writeTxn

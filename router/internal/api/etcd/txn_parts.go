@@ -2,12 +2,9 @@ package etcd
 
 import (
 	"bytes"
-	"context"
 	"slices"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
@@ -18,8 +15,6 @@ const (
 	txnPartBytes = 640
 	// maxTxnScans bounds the ranges that a Txn reads, because each takes round trips of its own.
 	maxTxnScans = 4096
-	// heldPause is how often the first Txn in a tenant's line looks for room.
-	heldPause = 5 * time.Millisecond
 )
 
 // txnSize describes a Txn with its nested ones.
@@ -57,30 +52,6 @@ func surveyBranch(branch []*pb.RequestOp) (sum txnSize) {
 		sum = txnSize{sum.parts + 1 + one.parts, sum.ops + one.ops, sum.scans + one.scans, sum.writes || one.writes}
 	}
 	return sum
-}
-
-// awaitHeld acquires the memory for the parts of an admitted Txn. A tenant's Txns wait in line for it, because etcd's
-// clients do not retry a refusal. The listener's budget for decoded requests bounds that line.
-func (s *Server) awaitHeld(ctx context.Context, of *shares, bytes int) error {
-	held := s.config.Calls.Held
-	switch {
-	case held.TryAcquireFor(&of.held, bytes):
-		return nil
-	case bytes > held.LargestShare():
-		return rpctypes.ErrGRPCRequestTooLarge
-	}
-	waiting, cancel := withPatience(ctx)
-	defer cancel()
-	if !enter(waiting, of.callLock) {
-		return rpctypes.ErrGRPCRequestTooManyRequests
-	}
-	defer func() { <-of.callLock }()
-	for !held.TryAcquireFor(&of.held, bytes) {
-		if !pause(waiting, heldPause) {
-			return rpctypes.ErrGRPCRequestTooManyRequests
-		}
-	}
-	return nil
 }
 
 // lookahead lets maxPrefetchedKeys reads of a Txn share a round trip. It has the single keys that the Txn may still

@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
@@ -15,6 +18,9 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/heaptest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/request/backend"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
 // wideTxn nests width operations in each of three levels.
@@ -97,9 +103,18 @@ func TestTheReadsOfALargeTxnShareRoundTripsAndSeeOneRevision(t *testing.T) {
 	}
 }
 
+// openWithLittleRoom has 1 MiB for running calls, and a dispatcher that only words their refusals.
+func openWithLittleRoom(t *testing.T) *fixture {
+	f := open(t, Config{MaxReceivingBytes: 1 << 20})
+	d := dispatch.New(dispatch.Config{Routes: &routes.Cache{}, Stores: &backend.Pool{}, Metrics: prometheus.NewRegistry()})
+	t.Cleanup(d.Close)
+	f.server.config.Calls.Dispatcher = d
+	return f
+}
+
 func TestLargeTxnsWaitForMemoryAndSmallOnesPassThem(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		f := open(t, Config{MaxReceivingBytes: 1 << 20})
+		f := openWithLittleRoom(t)
 		if _, err := f.kv.Txn(f.ctx, wideTxn(20, readOf)); !errors.Is(err, rpctypes.ErrGRPCRequestTooLarge) {
 			t.Errorf("a Txn that can never fit: %v", err)
 		}
@@ -149,4 +164,29 @@ func TestATxnReadsABoundedNumberOfRanges(t *testing.T) {
 	if _, err := f.kv.Txn(f.ctx, txn); !errors.Is(err, rpctypes.ErrGRPCTooManyOps) {
 		t.Errorf("one range more: %v", err)
 	}
+}
+
+func TestWaitingTxnsDoNotHoldTheRoomThatTheyWaitFor(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := openWithLittleRoom(t)
+		// While a neighbour has its memory, the bytes of four such Txns fit, but the parts of none.
+		const neighbour, count = 400 << 10, 4
+		held, served := f.server.config.Calls.Held, make(chan bool, count)
+		held.ForceAcquire(neighbour)
+		for range count {
+			go func() {
+				_, err := f.kv.Txn(f.ctx, wideTxn(9, func(key string) *pb.RequestOp { return putOp(key, strings.Repeat("v", 150)) }))
+				served <- err == nil
+			}()
+		}
+		synctest.Wait()
+		held.Release(neighbour)
+		began, some := time.Now(), false
+		for range count {
+			some = <-served || some
+		}
+		if took := time.Since(began); !some || took > time.Second || held.Used() != 0 {
+			t.Errorf("after %v, a Txn has run: %t, and %d bytes remain charged", took, some, held.Used())
+		}
+	})
 }
