@@ -32,6 +32,9 @@ func (r *recorder) playScenes() {
 	if r.level >= level.ColdStarts {
 		r.playColdStart()
 	}
+	if r.level >= level.Leases {
+		r.playLeases()
+	}
 	r.playWrongClocks()
 	r.playUpkeep()
 	if r.level >= level.Flushes {
@@ -207,6 +210,30 @@ func (r *recorder) playColdStart() {
 	c := etcd.Command{Kind: etcd.Transact, Txn: etcd.Txn{Then: []etcd.Op{{Kind: etcd.Put, Span: etcd.Span{Key: []byte("k")}}}}}
 	r.coldStart = true
 	r.propose(put("cold", "1"), command.Command{Kind: command.Etcd, Key: etcd.Prefix(keyspace.EtcdPrefix("config")).Head(), Value: c.Encode()})
+}
+
+// playLeases extends a lock and a lease of an etcd, and then lets them end. That deletes the lease's key.
+func (r *recorder) playLeases() {
+	const id, ttlMs = 7, 5000
+	prefix := etcd.Prefix(keyspace.EtcdPrefix("config"))
+	version := func() uint64 { return new(r.machine.State()).Version() }
+	toEtcd := func(c etcd.Command) { r.send(command.Command{Kind: command.Etcd, Key: prefix.Head(), Value: c.Encode()}) }
+
+	lock := expiring(put("held", "1"), command.For, ttlMs)
+	lock.Expiry.IsLease = true
+	r.send(lock)
+	lockVersion := version()
+	toEtcd(etcd.Command{Kind: etcd.Grant, Lease: id, TTL: ttlMs / 1000})
+	timerVersion := version()
+	toEtcd(etcd.Command{Kind: etcd.Transact, Txn: etcd.Txn{Then: []etcd.Op{{Kind: etcd.Put, Span: etcd.Span{Key: []byte("k")}, Lease: id}}}})
+
+	r.aheadMs = ttlMs
+	reaps := []command.Command{fsm.Reap([]byte("held"), lockVersion), fsm.Reap(prefix.Timer(id), timerVersion)}
+	for i := range reaps {
+		reaps[i].Expiry = command.Expiry{Lifetime: command.For, Ms: ttlMs, IsLease: true}
+	}
+	r.propose(reaps...)
+	r.pass(ttlMs)
 }
 
 func (r *recorder) playWrongClocks() {
