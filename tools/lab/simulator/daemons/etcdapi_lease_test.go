@@ -51,9 +51,12 @@ func (s *etcdScene) followers() []*machine {
 }
 
 func (s *etcdScene) outlive(outage string, length time.Duration) etcdcompare.Survivors {
+	return s.healthyServer().Outlive(s.t, func() { outages[outage](s, length) })
+}
+
+func (s *etcdScene) healthyServer() etcdcompare.Server {
 	s.awaitHealth()
-	routers := [2]*grpc.ClientConn{s.dialEtcd(s.routers[0], s.site.Dial()), s.dialEtcd(s.routers[1], s.site.Dial())}
-	return etcdcompare.Server{Routers: routers}.Outlive(s.t, func() { outages[outage](s, length) })
+	return etcdcompare.Server{Routers: [2]*grpc.ClientConn{s.dialEtcd(s.routers[0], s.site.Dial()), s.dialEtcd(s.routers[1], s.site.Dial())}}
 }
 
 func forEachOutage(t *testing.T, test func(s *etcdScene, outage string)) {
@@ -73,6 +76,17 @@ func TestEtcdLeasesOutliveAnOutageAsInTheEmbeddedEtcd(t *testing.T) {
 	want := etcdcompare.RecordOutage(t, length)
 	withEtcd(t, 3, func(s *etcdScene) {
 		if got := s.outlive("stopped stores", length); got != want {
+			s.t.Errorf("got %+v, and etcd has %+v", got, want)
+		}
+	})
+}
+
+func TestEtcdLeasesOutliveAFullQuotaAsInTheEmbeddedEtcd(t *testing.T) {
+	slowtest.Skip(t)
+	want := etcdcompare.RecordFullQuota(t)
+	withEtcd(t, 1, func(s *etcdScene) {
+		s.setQuota(fmt.Sprint("--namespace etcd --requests 1000 --bytes 10MiB --storage ", etcdcompare.QuotaBytes))
+		if got := s.healthyServer().OutliveFullQuota(s.t); got != want || got.Renewed != etcdcompare.Owners {
 			s.t.Errorf("got %+v, and etcd has %+v", got, want)
 		}
 	})

@@ -57,7 +57,7 @@ type step struct {
 
 // Record makes a conversation of at least the given number of steps.
 func Record(t testing.TB, seed uint64, steps int) *Conversation {
-	server, stop := startEtcd(t)
+	server, stop := startEtcd(t, etcdsOwnQuota)
 	defer stop()
 	g := &generator{random: rand.New(rand.NewPCG(seed, 0)), etcd: newSession(t.Context(), server)}
 	defer g.etcd.close()
@@ -101,8 +101,11 @@ func describeDifference(want, got string) string {
 	return fmt.Sprintf("from byte %d on:\n         etcd: %.*s\n      but got: %.*s", from, 2*reportWidth, want[from:], 2*reportWidth, got[from:])
 }
 
-func startEtcd(t testing.TB) (server Server, stop func()) {
-	etcd := embedEtcd(t, func(config *embed.Config) { config.EnableGRPCGateway = false })
+// etcdsOwnQuota selects the default of etcd.
+const etcdsOwnQuota = 0
+
+func startEtcd(t testing.TB, quotaBytes int64) (server Server, stop func()) {
+	etcd := embedEtcd(t, func(config *embed.Config) { config.EnableGRPCGateway, config.QuotaBackendBytes = false, quotaBytes })
 	conn, err := dial.GRPC(etcd.Clients[0].Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 func TestEtcdGivesTheSameAnswersTwice(t *testing.T) {
 	slowtest.Skip(t)
 	conversation := Record(t, 1, 400)
-	second, stop := startEtcd(t)
+	second, stop := startEtcd(t, etcdsOwnQuota)
 	defer stop()
 	if err := conversation.Replay(t, second); err != nil {
 		t.Fatal(err)

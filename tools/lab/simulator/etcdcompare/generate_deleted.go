@@ -17,7 +17,7 @@ const (
 // RecordDeletions makes a conversation about a range in which so many keys are deleted, and a few are put again. It
 // reads the revisions before, between and after those steps, and again when the first deletions have been trimmed.
 func RecordDeletions(t testing.TB, seed uint64, keys int) *Conversation {
-	server, stop := startEtcd(t)
+	server, stop := startEtcd(t, etcdsOwnQuota)
 	defer stop()
 	g := &generator{random: rand.New(rand.NewPCG(seed, 0)), etcd: newSession(t.Context(), server)}
 	defer g.etcd.close()
