@@ -217,7 +217,9 @@ func (r *recorder) playLeases() {
 	const id, ttlMs = 7, 5000
 	prefix := etcd.Prefix(keyspace.EtcdPrefix("config"))
 	version := func() uint64 { return new(r.machine.State()).Version() }
-	toEtcd := func(c etcd.Command) { r.send(command.Command{Kind: command.Etcd, Key: prefix.Head(), Value: c.Encode()}) }
+	toEtcd := func(c etcd.Command) {
+		r.send(command.Command{Kind: command.Etcd, Key: prefix.Head(), Value: c.Encode()})
+	}
 
 	lock := expiring(put("held", "1"), command.For, ttlMs)
 	lock.Expiry.IsLease = true

@@ -217,8 +217,7 @@ func poster(url, body string) func(context.Context) (bool, error) {
 	return func(ctx context.Context) (bool, error) {
 		request, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+url, strings.NewReader(body))
 		request.Header.Set("Content-Type", "application/json")
-		request.Close = true
-		response, err := http.DefaultClient.Do(request)
+		response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(request)
 		if err != nil {
 			return false, err
 		}

@@ -70,21 +70,21 @@ func (r *Compare) Run(ctx context.Context, source Source) (Compared, error) {
 
 func (r *Compare) run(ctx context.Context, source, copied Source) error {
 	bulk.WarnIfTempDirIsInMemory(r.Terminal.Warnf)
-	index, err := newScratch(indexBucket)
+	index, err := newScratch()
 	if err != nil {
 		return err
 	}
 	defer index.close()
 	theirs, err := readAll(ctx, r.Terminal, source, func(kv *mvccpb.KeyValue) error {
 		encoded, _ := binary.Append(nil, binary.BigEndian, fingerprintOf(kv))
-		return index.put(indexBucket, indexKey(kv.Key), encoded)
+		return index.put(indexKey(kv.Key), encoded)
 	})
 	if err != nil {
 		return err
 	}
 	r.result.Keys = theirs.Keys
 	ours, err := readAll(ctx, r.Terminal, copied, func(kv *mvccpb.KeyValue) error {
-		want, found := decodeFingerprint(index.bucket(indexBucket).Get(kv.Key))
+		want, found := decodeFingerprint(index.bucket().Get(kv.Key))
 		if !found {
 			r.result.Keys++
 			r.lacks(kv.Key, hasEnded(fingerprintOf(kv), theirs), "is only in the namespace")
@@ -93,7 +93,7 @@ func (r *Compare) run(ctx context.Context, source, copied Source) error {
 		if problem := fingerprintOf(kv).differenceFrom(want); problem != "" {
 			r.add(Difference{Key: kvtext.Escape(kv.Key), Problem: problem})
 		}
-		return index.put(indexBucket, kv.Key, []byte{met})
+		return index.put(kv.Key, []byte{met})
 	})
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (r *Compare) run(ctx context.Context, source, copied Source) error {
 	// A copy gives each lease its whole TTL again, so it outlasts the running etcd that it was made of.
 	_, isRunning := source.(Members)
 	outlasts := isRunning && ours.Revision > theirs.Revision
-	return index.bucket(indexBucket).ForEach(func(key, value []byte) error {
+	return index.bucket().ForEach(func(key, value []byte) error {
 		if want, found := decodeFingerprint(value); found {
 			r.lacks(key, !outlasts && hasEnded(want, ours), "is missing in the namespace")
 		}

@@ -107,7 +107,7 @@ func readBuckets(ctx context.Context, tx *bolt.Tx, to *contents) error {
 
 // readChanges begins with the newest change, so the first one of each key counts.
 func readChanges(ctx context.Context, changes *bolt.Cursor, to *contents) error {
-	met, err := newScratch(indexBucket)
+	met, err := newScratch()
 	if err != nil {
 		return err
 	}
@@ -122,10 +122,10 @@ func readChanges(ctx context.Context, changes *bolt.Cursor, to *contents) error 
 		}
 		later, to.Revision = key, max(to.Revision, revision)
 		// An export and etcdutl's --bump-revision raise the revision by a change without a key.
-		if len(kv.Key) == 0 || met.bucket(indexBucket).Get(indexKey(kv.Key)) != nil {
+		if len(kv.Key) == 0 || met.bucket().Get(indexKey(kv.Key)) != nil {
 			continue
 		}
-		if err := met.put(indexBucket, indexKey(kv.Key), []byte{1}); err != nil {
+		if err := met.put(indexKey(kv.Key), []byte{1}); err != nil {
 			return err
 		}
 		if deletion {

@@ -139,13 +139,13 @@ func TestADamagedPageUnderARightChecksumIsAnError(t *testing.T) {
 }
 
 func TestAScratchHoldsMoreThanItsMemory(t *testing.T) {
-	s := must[*scratch](t)(newScratch(indexBucket))
+	s := must[*scratch](t)(newScratch())
 	defer s.close()
 	const keys = 3 * maxDirtyBytes / pageBytes
 	for i := range keys {
-		must[any](t)(nil, s.put(indexBucket, fmt.Append(nil, i), []byte{1}))
+		must[any](t)(nil, s.put(fmt.Append(nil, i), []byte{1}))
 	}
-	if got := s.bucket(indexBucket); s.tx.ID() < 4 || got.Get([]byte("0")) == nil || got.Get(fmt.Append(nil, keys-1)) == nil {
+	if got := s.bucket(); s.tx.ID() < 4 || got.Get([]byte("0")) == nil || got.Get(fmt.Append(nil, keys-1)) == nil {
 		t.Errorf("it has lost keys, or made only %d transactions", s.tx.ID())
 	}
 }

@@ -12,12 +12,13 @@ import (
 )
 
 const (
-	pageBytes = 4096
+	pageBytes     = 4096
+	scratchBucket = "index"
 	// maxDirtyBytes bounds the pages that a [scratch] holds in memory.
 	maxDirtyBytes = 32 << 20
 )
 
-// scratch is a temporary bbolt database. It serves as a map that need not fit into memory.
+// scratch is a temporary bbolt database. It serves as a map that need not fit into memory. Its keys come from [indexKey].
 type scratch struct {
 	file *bulk.Spool
 	db   *bolt.DB
@@ -26,7 +27,7 @@ type scratch struct {
 	dirty int
 }
 
-func newScratch(buckets ...string) (_ *scratch, err error) {
+func newScratch() (_ *scratch, err error) {
 	s := &scratch{}
 	if s.file, err = bulk.NewSpool(); err != nil {
 		return nil, temporaryError(err)
@@ -37,8 +38,8 @@ func newScratch(buckets ...string) (_ *scratch, err error) {
 	if err == nil {
 		s.tx, err = s.db.Begin(true)
 	}
-	for i := 0; i < len(buckets) && err == nil; i++ {
-		_, err = s.tx.CreateBucket([]byte(buckets[i]))
+	if err == nil {
+		_, err = s.tx.CreateBucket([]byte(scratchBucket))
 	}
 	if err != nil {
 		s.close()
@@ -63,12 +64,12 @@ func (s *scratch) close() {
 	s.file.Close()
 }
 
-// bucket returns a bucket for reading. It and its values are valid until the next write.
-func (s *scratch) bucket(name string) *bolt.Bucket { return s.tx.Bucket([]byte(name)) }
+// bucket returns the map for reading. It and its values are valid until the next write.
+func (s *scratch) bucket() *bolt.Bucket { return s.tx.Bucket([]byte(scratchBucket)) }
 
 // put keeps the value.
-func (s *scratch) put(bucket string, key, value []byte) error {
-	if err := s.bucket(bucket).Put(key, value); err != nil {
+func (s *scratch) put(key, value []byte) error {
+	if err := s.bucket().Put(key, value); err != nil {
 		return temporaryError(err)
 	}
 	s.dirty += pageBytes + 4*len(key) + len(value) // A page holds up to four keys, however long they are.
@@ -85,9 +86,6 @@ func (s *scratch) commit() (err error) {
 	s.dirty = 0
 	return temporaryError(err)
 }
-
-// indexBucket is the bucket of a [scratch] that serves as a map. Its keys come from [indexKey].
-const indexBucket = "index"
 
 // indexKey shortens a key that is too long for a namespace, because etcd's keys can exceed bbolt's limit.
 func indexKey(key []byte) []byte {

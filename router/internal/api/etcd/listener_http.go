@@ -189,5 +189,6 @@ func (w pacedWriter) Write(data []byte) (int, error) { return w.pace.write(w.Res
 func (w pacedWriter) Unwrap() http.ResponseWriter    { return w.ResponseWriter }
 
 // Flush is for gRPC, which does not unwrap.
-func (w pacedWriter) Flush()            { _ = w.FlushError() }
+func (w pacedWriter) Flush() { _ = w.FlushError() }
+
 func (w pacedWriter) FlushError() error { return http.NewResponseController(w.ResponseWriter).Flush() }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 )
 
@@ -15,7 +16,7 @@ func (*testShard) ReadSnapshot(context.Context, []byte, []byte, func(calls.Do) e
 }
 
 func TestSurplusSnapshotsWaitAndEachTenantHasOnePlace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		slots, began := newSnapshotSlots(), make(chan uint64, 100)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

@@ -31,7 +31,8 @@ async def write(cluster: Cluster, op: Write, deadline: float, *, lease: bool = F
     request = pb.Request()
     encode_write(op, request)
     if lease:
-        (request.put if request.HasField("put") else request.expire).expiry.lease = True
+        expiry = request.put.expiry if request.HasField("put") else request.expire.expiry
+        expiry.lease = True
     return decode_write(await cluster.call(request.WhichOneof("call") or "", request, True, deadline))
 
 
