@@ -34,8 +34,8 @@ const (
 	// Each HTTP/2 frame of a message occupies a buffer of its own, which wastes memory if the frames are small. So if
 	// one read returns more than maxPartFrames frames, the frames are copied into a single buffer.
 	maxPartFrames = 8
-	// unmeasuredBytes is the size up to which a message is decoded without an estimate of its growth. It would need no
-	// reservation even if it had only empty nested messages, of two bytes each.
+	// unmeasuredBytes is the size up to which a user's message is decoded without an estimate of its growth. It would need
+	// no reservation even if it had only empty nested messages, of two bytes each.
 	unmeasuredBytes = 2 * budget.FreeBytes / messageOverhead
 	// quietBytes is how much an unidentified caller may send on a stream before the server reserves memory for gRPC's
 	// receive buffer. A caller can fill that buffer by sending requests and never reading the responses. The buffer

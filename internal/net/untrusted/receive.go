@@ -208,7 +208,7 @@ func (c *call) decode(request any) error {
 			return err
 		}
 	}
-	if size > unmeasuredBytes {
+	if c.trust == Unknown || size > unmeasuredBytes {
 		length, overhead := c.gate.shapes.measure(wire, request.(proto.Message))
 		if overhead > maxOverhead {
 			return c.refusal(redislimit.Request.Detail("the request is malformed or has too many fields: send less at once"))
