@@ -41,7 +41,7 @@ func etcdRows() []row {
 			campaign + `; etcd election/leader {"name":"$new"}`,
 			`etcd lease/leases`, `etcd maintenance/alarm`, `etcd maintenance/defragment`, `etcd auth/status`, `!etcd auth/authenticate`,
 		}, "|")},
-		{in: rootTenant, of: `etcd maintenance/status`},
+		{in: rootTenant, of: `etcd maintenance/status | etcd maintenance/snapshot`},
 		{in: rootTenant, of: `etcd cluster/member/list`, grows: by{routers: work}, why: "Each router is a member."},
 	}
 }

@@ -75,7 +75,7 @@ func idleTasks() []row {
 			grows: by{routers: goroutines}, why: "They run for the namespaces that listen on a router, and for their shards.",
 		},
 		{
-			of:  `etcd.begunConn.Read etcd.Server.followLasting etcd.follower.follow etcd.follower.checkLeader`,
+			of:  `etcd.begunConn.Read etcd.Server.followLasting etcd.follower.follow etcd.follower.runSearch etcd.follower.checkLeader`,
 			why: "They run for a connection of etcd's API, for a router with streams, and for each etcd that it watches.",
 		},
 		{of: `etcd.watchStream.receive`, grows: by{watches: goroutines}, why: "It runs for each stream of etcd's watches."},
