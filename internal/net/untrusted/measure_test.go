@@ -20,7 +20,7 @@ import (
 
 func TestTheEstimateCoversWhatTinyPartsBecome(t *testing.T) {
 	const n = 10_000
-	key := []byte("k")
+	key := make([]byte, 16) // Under the race detector, a shorter one takes as much.
 	put := &kvpb.TxnOp{Is: &kvpb.TxnOp_Write{Write: &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: key}}}}}
 	read := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}
 	nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Success: []*pb.RequestOp{read}}}}
