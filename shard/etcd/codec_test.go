@@ -39,7 +39,7 @@ func formats() []format {
 	a, ac := etcd.Span{Key: []byte("a")}, etcd.Span{Key: []byte("a"), End: []byte("c")}
 	txn := etcd.Txn{
 		If:   []etcd.Compare{{Span: ac, Target: etcd.TargetMod, Relation: etcd.Less, Number: 5}, {Span: a, Target: etcd.TargetValue, Value: []byte("v")}},
-		Then: []etcd.Op{{Kind: etcd.Put, Span: a, Value: []byte("w"), IgnoreLease: true, Plain: true}, {Kind: etcd.Get, Revision: 4}},
+		Then: []etcd.Op{{Kind: etcd.Put, Span: a, Value: []byte("w"), IgnoreLease: true, LeaseFirst: true}, {Kind: etcd.Get, Revision: 4}},
 		Else: []etcd.Op{{Kind: etcd.Nested, Txn: &etcd.Txn{
 			Then: []etcd.Op{{Kind: etcd.Delete, Span: ac}}, Else: []etcd.Op{{Kind: etcd.Put, Span: a, Lease: 3, IgnoreValue: true}},
 		}}},

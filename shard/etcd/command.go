@@ -77,9 +77,9 @@ type Op struct {
 	Value                    []byte
 	Lease                    int64
 	IgnoreValue, IgnoreLease bool
-	// Plain marks a Put that the client has not sent in a Txn. etcd then looks for the lease before the key, which
-	// decides the refusal if both are missing.
-	Plain bool
+	// LeaseFirst makes a Put look for its lease before its key, as etcd does. That decides the refusal if both are missing.
+	// Stored entries of 1.0.0-rc.4 lack it in a Txn.
+	LeaseFirst bool
 	// Revision is the revision that a Get asks for, or zero.
 	Revision int64
 	// Txn is for Nested.

@@ -79,7 +79,7 @@ func (e *encoder) ops(ops []Op) {
 		e.uint(uint64(op.Kind))
 		switch op.Kind {
 		case Put:
-			e.flags(op.IgnoreValue, op.IgnoreLease, op.Plain)
+			e.flags(op.IgnoreValue, op.IgnoreLease, op.LeaseFirst)
 			e.int(op.Lease)
 			e.bytes(op.Key)
 			e.bytes(op.Value)
@@ -168,7 +168,7 @@ func (d *commandDecoder) ops(depth int) []Op {
 		op.Kind = OpKind(d.upTo(uint64(opKinds - 1)))
 		switch op.Kind {
 		case Put:
-			d.flags(&op.IgnoreValue, &op.IgnoreLease, &op.Plain)
+			d.flags(&op.IgnoreValue, &op.IgnoreLease, &op.LeaseFirst)
 			op.Lease, op.Key, op.Value = d.int(), d.bytes(), d.bytes()
 		case Delete:
 			op.Span = d.span()

@@ -203,7 +203,7 @@ func (c *conversation) command(command etcd.Command) string {
 
 func (c *conversation) transact() string {
 	op := c.op()
-	op.Plain = op.Kind == etcd.Put
+	op.LeaseFirst = op.Kind == etcd.Put
 	command := transact(op)
 	out := c.send(command)
 	if out.Refusal != 0 {

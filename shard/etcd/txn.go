@@ -132,7 +132,7 @@ func (x *transaction) checkPut(op *Op) error {
 	}
 	lacksKey := (op.IgnoreValue || op.IgnoreLease) && !e.Exists()
 	// The lease of an existing key exists, so an update need not read it.
-	if op.Lease != 0 && op.Lease != e.Lease && (op.Plain || !lacksKey) {
+	if op.Lease != 0 && op.Lease != e.Lease && (op.LeaseFirst || !lacksKey) {
 		if _, err := x.lease(op.Lease); err != nil {
 			return err
 		}

@@ -50,7 +50,6 @@ func (k kvService) writeOne(ctx context.Context, c call, op *pb.RequestOp) (*pb.
 	defer done()
 	req := &pb.TxnRequest{Success: []*pb.RequestOp{op}}
 	command := core.Command{Kind: core.Transact, Txn: txnOf(req)}
-	command.Txn.Then[0].Plain = op.GetRequestPut() != nil
 	response, revision, err := sp.writeTxn(ctx, req, &command)
 	if err != nil {
 		return nil, nil, err

@@ -188,6 +188,7 @@ func TestBadRequestsGetEtcdsErrors(t *testing.T) {
 		{txnWith(put(&pb.PutRequest{IgnoreValue: true, Value: []byte("v")})), rpctypes.ErrGRPCValueProvided},
 		{txnWith(put(&pb.PutRequest{IgnoreLease: true, Lease: 1})), rpctypes.ErrGRPCLeaseProvided},
 		{txnWith(put(&pb.PutRequest{Lease: 1})), rpctypes.ErrGRPCLeaseNotFound},
+		{txnWith(put(&pb.PutRequest{Lease: 1, IgnoreValue: true})), rpctypes.ErrGRPCLeaseNotFound},
 		{txnWith(put(&pb.PutRequest{Value: make([]byte, 2<<20)})), rpctypes.ErrGRPCRequestTooLarge},
 		{txnWith(at(2)), rpctypes.ErrGRPCCompacted},
 		{txnWith(at(4)), rpctypes.ErrGRPCFutureRev},

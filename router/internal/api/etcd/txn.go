@@ -72,7 +72,10 @@ func opsOf(branch []*pb.RequestOp) []core.Op {
 			ops[i] = core.Op{Kind: core.Get, Revision: r.RequestRange.Revision}
 		case *pb.RequestOp_RequestPut:
 			p := r.RequestPut
-			ops[i] = core.Op{Kind: core.Put, Span: core.Span{Key: p.Key}, Value: p.Value, Lease: p.Lease, IgnoreValue: p.IgnoreValue, IgnoreLease: p.IgnoreLease}
+			ops[i] = core.Op{
+				Kind: core.Put, Span: core.Span{Key: p.Key}, Value: p.Value, Lease: p.Lease,
+				IgnoreValue: p.IgnoreValue, IgnoreLease: p.IgnoreLease, LeaseFirst: true,
+			}
 		case *pb.RequestOp_RequestDeleteRange:
 			ops[i] = core.Op{Kind: core.Delete, Span: core.Span{Key: r.RequestDeleteRange.Key, End: r.RequestDeleteRange.RangeEnd}}
 		case *pb.RequestOp_RequestTxn:
