@@ -86,6 +86,7 @@ func startFollowed(planned *cluster, dir string) *followedCluster {
 // expectNoMixture compares the backup with the cluster, by the commands of the manual.
 func (c *followedCluster) expectNoMixture() {
 	_, page := snapshotPage(c.t)
+	_, page, _ = strings.Cut(page, "### A backup that mixes two histories")
 	var printed string
 	for _, found := range regexp.MustCompile(`(?m)^ +\$ miructl (.*)`).FindAllStringSubmatch(page, -1) {
 		printed += c.ctl(c.words(strings.ReplaceAll(found[1], "s3://backups/prod", "@backup"))...)
