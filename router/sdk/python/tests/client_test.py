@@ -296,7 +296,7 @@ class OnACluster(unittest.IsolatedAsyncioTestCase):
         span.set("request")
         seen: asyncio.Queue[str] = asyncio.Queue()
 
-        async def write(*_: object) -> miruvor.Outcome:
+        async def write(*_: object, **__: object) -> miruvor.Outcome:
             seen.put_nowait(span.get())
             return miruvor.Outcome(applied=True)
 
