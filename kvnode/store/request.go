@@ -47,6 +47,8 @@ type Request struct {
 	// reaps is the command that removes the expired hash fields which a read has met (see noteExpiry).
 	reaps *command.Command
 	wait  *lockWait // nil until the request has run into a transaction's lock
+	// waited is set by noteWait.
+	waited *kvpb.Wait
 	// account is set while the write counts as running in a [workAccount].
 	account *workAccount
 	// pin is set if the request reads a cut or a snapshot. It is the snapshot to read instead of the shard's current data.
@@ -113,7 +115,7 @@ func (r *Request) refuse(d *kvpb.ErrorDetail) { r.send(kvpb.ErrorResponse(d)) }
 
 // send passes the response to r.Respond, and stops counting the request as in flight.
 func (r *Request) send(response *kvpb.Response) {
-	response.Id = r.Call.Id
+	response.Id, response.Waited = r.Call.Id, r.waited
 	r.reportCost(response)
 	if r.proposal != nil {
 		r.reportTime()

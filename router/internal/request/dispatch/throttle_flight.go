@@ -140,7 +140,7 @@ type cost struct{ work, createdBytes int }
 func (c *cost) take(r *kvpb.Response) {
 	c.work += int(r.Work)
 	c.createdBytes += int(r.CreatedBytes)
-	r.Work, r.CreatedBytes = 0, 0
+	r.Work, r.CreatedBytes, r.Waited = 0, 0, nil
 }
 
 func (c cost) charge(to *guard.Caller) {

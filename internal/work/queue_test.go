@@ -1,0 +1,115 @@
+package work
+
+import (
+	"slices"
+	"testing"
+)
+
+var (
+	ann = Tenant{Namespace: 1, User: 1}
+	bob = Tenant{Namespace: 1, User: 2}
+	cat = Tenant{Namespace: 2}
+)
+
+// serve pops n items, whose values are their costs, and returns the work that each tenant has had.
+func serve(q *Queue[Units], n int) map[Tenant]Units {
+	had := map[Tenant]Units{}
+	for range n {
+		cost, tenant, _ := q.Pop(nil)
+		q.Charge(tenant, cost)
+		had[tenant] += cost
+	}
+	return had
+}
+
+func fill(q *Queue[Units], t Tenant, n int, cost Units) {
+	for range n {
+		q.Push(t, cost)
+	}
+}
+
+func TestNamespacesShareEquallyAndSoDoTheirUsers(t *testing.T) {
+	var q Queue[Units]
+	fill(&q, ann, 1000, 100)
+	fill(&q, bob, 10000, 1)
+	fill(&q, cat, 10000, 10)
+	had := serve(&q, 6050)
+	for tenant, want := range map[Tenant]Units{ann: 5000, bob: 5000, cat: 10000} {
+		if got := had[tenant]; got < want-100 || got > want+100 {
+			t.Errorf("%v has had %d units, want about %d", tenant, got, want)
+		}
+	}
+}
+
+func TestAQuietTenantGoesNext(t *testing.T) {
+	var q Queue[Units]
+	fill(&q, ann, 100, Millisecond)
+	serve(&q, 10)
+	for _, quiet := range []Tenant{bob, cat} {
+		q.Push(quiet, Request)
+		if had := serve(&q, 1); had[quiet] != Request {
+			t.Errorf("%v waits behind %v", quiet, had)
+		}
+		serve(&q, 1)
+	}
+	if got := q.Heaviest(); got != ann {
+		t.Errorf("the heaviest tenant is %v, want %v", got, ann)
+	}
+}
+
+func TestAnIdleTenantSavesNothingUp(t *testing.T) {
+	var q Queue[Units]
+	fill(&q, cat, 1, 1)
+	fill(&q, ann, 1100, 1)
+	serve(&q, 1000)
+	fill(&q, cat, 100, 1)
+	if had := serve(&q, 100); had[ann] < 49 {
+		t.Errorf("after its time alone, a tenant gets %d of 100 turns", had[ann])
+	}
+}
+
+func TestPopPassesOverRefusedTenantsAndKeepsTheOrder(t *testing.T) {
+	var q Queue[int]
+	for i, tenant := range []Tenant{ann, bob, ann, cat, bob, ann} {
+		q.Push(tenant, i)
+	}
+	q.Remove(func(i int) bool { return i == 2 || i == 3 })
+	drain := func(mayStart func(Tenant, int) bool) (items []int) {
+		for item, _, ok := q.Pop(mayStart); ok; item, _, ok = q.Pop(mayStart) {
+			items = append(items, item)
+		}
+		return items
+	}
+	if got := drain(func(t Tenant, _ int) bool { return t != ann }); !slices.Equal(got, []int{1, 4}) {
+		t.Errorf("got %v while one tenant was refused, want [1 4]", got)
+	}
+	if q.Len() != 2 || q.Waiting(ann) != 2 || q.Waiting(cat) != 0 {
+		t.Errorf("%d items wait, %d of the refused tenant; want 2 and 2", q.Len(), q.Waiting(ann))
+	}
+	if got := drain(nil); !slices.Equal(got, []int{0, 5}) {
+		t.Errorf("got %v, want [0 5]", got)
+	}
+}
+
+func TestIdleTenantsAreForgotten(t *testing.T) {
+	var q Queue[Units]
+	for id := range uint32(10 * maxDebtors) {
+		q.Push(Tenant{Namespace: id}, Request)
+		serve(&q, 1)
+	}
+	if n := len(q.namespaces.byID); n > 2*maxDebtors {
+		t.Errorf("the queue remembers %d namespaces", n)
+	}
+}
+
+func TestALoneTenantAllocatesNothing(t *testing.T) {
+	var q Queue[Units]
+	allocations := testing.AllocsPerRun(100, func() {
+		q.Push(ann, Request)
+		cost, tenant, _ := q.Pop(nil)
+		q.Charge(tenant, cost)
+	})
+	if allocations > 0 {
+		t.Errorf("%v allocations for each item", allocations)
+	}
+}

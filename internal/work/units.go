@@ -1,0 +1,26 @@
+// Package work has the one measure of load, and the queue that shares it fairly among tenants.
+//
+// Stores count what each request costs them. Admission, quotas, miructl top, the scheduler and splits all use that
+// count. Work is counted and never timed, so it is the same on busy cores, on every replica and in the simulator.
+package work
+
+// Units is an amount of work. One unit is about what a store needs to decode one byte of a collection.
+type Units int64
+
+const (
+	// Request is the work of a get or put of a small key. Operators see work in multiples of it, as request units.
+	Request Units = 1 << 10
+	// Record is the work of visiting one more record, as a scan does.
+	Record Units = 96
+	// Millisecond is roughly the work that one core does in a millisecond.
+	Millisecond Units = 64 << 10
+
+	// Copying a value is much cheaper than decoding it.
+	bytesPerUnit = 16
+)
+
+// Bytes returns the work of copying n bytes of keys or values.
+func Bytes(n int) Units { return Units(n / bytesPerUnit) }
+
+// Requests returns the work in request units.
+func (u Units) Requests() float64 { return float64(u) / float64(Request) }
