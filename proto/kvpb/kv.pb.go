@@ -746,6 +746,65 @@ func (Reason) EnumDescriptor() ([]byte, []int) {
 	return file_kvpb_kv_proto_rawDescGZIP(), []int{9}
 }
 
+type Wait_Cause int32
+
+const (
+	Wait_CAUSE_UNSPECIFIED Wait_Cause = 0
+	// The work of another namespace or user.
+	Wait_CAUSE_OTHER_WORK Wait_Cause = 1
+	// Earlier work of the same namespace and user.
+	Wait_CAUSE_OWN_WORK Wait_Cause = 2
+	// A transaction's lock.
+	Wait_CAUSE_LOCK Wait_Cause = 3
+	// A script's freeze.
+	Wait_CAUSE_FREEZE Wait_Cause = 4
+)
+
+// Enum value maps for Wait_Cause.
+var (
+	Wait_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "CAUSE_OTHER_WORK",
+		2: "CAUSE_OWN_WORK",
+		3: "CAUSE_LOCK",
+		4: "CAUSE_FREEZE",
+	}
+	Wait_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED": 0,
+		"CAUSE_OTHER_WORK":  1,
+		"CAUSE_OWN_WORK":    2,
+		"CAUSE_LOCK":        3,
+		"CAUSE_FREEZE":      4,
+	}
+)
+
+func (x Wait_Cause) Enum() *Wait_Cause {
+	p := new(Wait_Cause)
+	*p = x
+	return p
+}
+
+func (x Wait_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Wait_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_kvpb_kv_proto_enumTypes[10].Descriptor()
+}
+
+func (Wait_Cause) Type() protoreflect.EnumType {
+	return &file_kvpb_kv_proto_enumTypes[10]
+}
+
+func (x Wait_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Wait_Cause.Descriptor instead.
+func (Wait_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{147, 0}
+}
+
 // Condition guards a write. One that does not hold is an answer, not an error.
 type Condition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -11872,7 +11931,10 @@ type Request struct {
 	// From a router to a store: the writer's epoch, of the standby mode or of a gate. Routers ignore that of a client.
 	StandbyEpoch uint64 `protobuf:"varint,61,opt,name=standby_epoch,json=standbyEpoch,proto3" json:"standby_epoch,omitempty"`
 	// From a router to a store: the freeze that the request sets or belongs to. Routers ignore that of a client.
-	FreezeId      uint64 `protobuf:"fixed64,62,opt,name=freeze_id,json=freezeId,proto3" json:"freeze_id,omitempty"`
+	FreezeId uint64 `protobuf:"fixed64,62,opt,name=freeze_id,json=freezeId,proto3" json:"freeze_id,omitempty"`
+	// From a router to a store: a checksum of the user's name, by which stores share their capacity. Routers ignore that
+	// of a client.
+	UserSum       uint32 `protobuf:"fixed32,63,opt,name=user_sum,json=userSum,proto3" json:"user_sum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12258,6 +12320,13 @@ func (x *Request) GetFreezeId() uint64 {
 	return 0
 }
 
+func (x *Request) GetUserSum() uint32 {
+	if x != nil {
+		return x.UserSum
+	}
+	return 0
+}
+
 type isRequest_Call interface {
 	isRequest_Call()
 }
@@ -12467,6 +12536,8 @@ type Response struct {
 	Work uint32 `protobuf:"varint,50,opt,name=work,proto3" json:"work,omitempty"`
 	// Likewise: the bytes by which strings have grown beyond the values in the request.
 	CreatedBytes uint32 `protobuf:"varint,51,opt,name=created_bytes,json=createdBytes,proto3" json:"created_bytes,omitempty"`
+	// Likewise: what the request has waited for longest, if it has waited.
+	Waited *Wait `protobuf:"bytes,52,opt,name=waited,proto3" json:"waited,omitempty"`
 	// Types that are valid to be assigned to Answer:
 	//
 	//	*Response_Error
@@ -12564,6 +12635,13 @@ func (x *Response) GetCreatedBytes() uint32 {
 		return x.CreatedBytes
 	}
 	return 0
+}
+
+func (x *Response) GetWaited() *Wait {
+	if x != nil {
+		return x.Waited
+	}
+	return nil
 }
 
 func (x *Response) GetAnswer() isResponse_Answer {
@@ -13087,18 +13165,99 @@ func (*Response_SetFreeze) isResponse_Answer() {}
 
 func (*Response_PolicyNotice) isResponse_Answer() {}
 
+// Wait tells a router why a request has waited in a store. It never reaches a client.
+type Wait struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Cause  Wait_Cause             `protobuf:"varint,1,opt,name=cause,proto3,enum=miruvor.kv.v1.Wait_Cause" json:"cause,omitempty"`
+	Micros uint32                 `protobuf:"varint,2,opt,name=micros,proto3" json:"micros,omitempty"`
+	// The stored key that was locked or frozen.
+	Key []byte `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// Checksums of the namespace's prefix and of the user's name, for whom the request has waited.
+	NamespaceSum  uint32 `protobuf:"fixed32,4,opt,name=namespace_sum,json=namespaceSum,proto3" json:"namespace_sum,omitempty"`
+	UserSum       uint32 `protobuf:"fixed32,5,opt,name=user_sum,json=userSum,proto3" json:"user_sum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Wait) Reset() {
+	*x = Wait{}
+	mi := &file_kvpb_kv_proto_msgTypes[147]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Wait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Wait) ProtoMessage() {}
+
+func (x *Wait) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[147]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Wait.ProtoReflect.Descriptor instead.
+func (*Wait) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{147}
+}
+
+func (x *Wait) GetCause() Wait_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return Wait_CAUSE_UNSPECIFIED
+}
+
+func (x *Wait) GetMicros() uint32 {
+	if x != nil {
+		return x.Micros
+	}
+	return 0
+}
+
+func (x *Wait) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Wait) GetNamespaceSum() uint32 {
+	if x != nil {
+		return x.NamespaceSum
+	}
+	return 0
+}
+
+func (x *Wait) GetUserSum() uint32 {
+	if x != nil {
+		return x.UserSum
+	}
+	return 0
+}
+
 // PolicyNotice goes from a store to every router for some seconds after the access policy changes or a stream opens.
 type PolicyNotice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The revision of the access policy.
-	Revision      uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// How many revisions up to that one have taken nothing away and moved no keys.
+	Additions     uint64 `protobuf:"varint,2,opt,name=additions,proto3" json:"additions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PolicyNotice) Reset() {
 	*x = PolicyNotice{}
-	mi := &file_kvpb_kv_proto_msgTypes[147]
+	mi := &file_kvpb_kv_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13110,7 +13269,7 @@ func (x *PolicyNotice) String() string {
 func (*PolicyNotice) ProtoMessage() {}
 
 func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[147]
+	mi := &file_kvpb_kv_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13123,12 +13282,19 @@ func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyNotice.ProtoReflect.Descriptor instead.
 func (*PolicyNotice) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{147}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *PolicyNotice) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *PolicyNotice) GetAdditions() uint64 {
+	if x != nil {
+		return x.Additions
 	}
 	return 0
 }
@@ -13142,7 +13308,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[148]
+	mi := &file_kvpb_kv_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13154,7 +13320,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[148]
+	mi := &file_kvpb_kv_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13167,7 +13333,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{148}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -13186,7 +13352,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[149]
+	mi := &file_kvpb_kv_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13198,7 +13364,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[149]
+	mi := &file_kvpb_kv_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13211,7 +13377,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{149}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -13235,7 +13401,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[150]
+	mi := &file_kvpb_kv_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13247,7 +13413,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[150]
+	mi := &file_kvpb_kv_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13260,7 +13426,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{150}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -13327,7 +13493,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[151]
+	mi := &file_kvpb_kv_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13339,7 +13505,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[151]
+	mi := &file_kvpb_kv_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13352,7 +13518,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{151}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -13477,7 +13643,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[152]
+	mi := &file_kvpb_kv_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13489,7 +13655,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[152]
+	mi := &file_kvpb_kv_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13502,7 +13668,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{152}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -13523,7 +13689,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[153]
+	mi := &file_kvpb_kv_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13535,7 +13701,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[153]
+	mi := &file_kvpb_kv_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13548,7 +13714,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{153}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -13578,7 +13744,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[154]
+	mi := &file_kvpb_kv_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13590,7 +13756,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[154]
+	mi := &file_kvpb_kv_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13603,7 +13769,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{154}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -14481,7 +14647,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xc3\x11\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xde\x11\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -14532,13 +14698,15 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValue\x12 \n" +
 	"\vtraceparent\x18< \x01(\tR\vtraceparent\x12#\n" +
 	"\rstandby_epoch\x18= \x01(\x04R\fstandbyEpoch\x12\x1b\n" +
-	"\tfreeze_id\x18> \x01(\x06R\bfreezeIdB\x06\n" +
-	"\x04call\"\x8f\x11\n" +
+	"\tfreeze_id\x18> \x01(\x06R\bfreezeId\x12\x19\n" +
+	"\buser_sum\x18? \x01(\aR\auserSumB\x06\n" +
+	"\x04call\"\xbc\x11\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x12\x12\n" +
 	"\x04work\x182 \x01(\rR\x04work\x12#\n" +
-	"\rcreated_bytes\x183 \x01(\rR\fcreatedBytes\x122\n" +
+	"\rcreated_bytes\x183 \x01(\rR\fcreatedBytes\x12+\n" +
+	"\x06waited\x184 \x01(\v2\x13.miruvor.kv.v1.WaitR\x06waited\x122\n" +
 	"\x05error\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailH\x00R\x05error\x12.\n" +
 	"\x03get\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x03get\x12.\n" +
 	"\x03put\x18\x05 \x01(\v2\x1a.miruvor.kv.v1.PutResponseH\x00R\x03put\x127\n" +
@@ -14582,9 +14750,23 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"set_freeze\x18. \x01(\v2 .miruvor.kv.v1.SetFreezeResponseH\x00R\tsetFreeze\x12B\n" +
 	"\rpolicy_notice\x18< \x01(\v2\x1b.miruvor.kv.v1.PolicyNoticeH\x00R\fpolicyNoticeB\b\n" +
-	"\x06answer\"*\n" +
+	"\x06answer\"\x8d\x02\n" +
+	"\x04Wait\x12/\n" +
+	"\x05cause\x18\x01 \x01(\x0e2\x19.miruvor.kv.v1.Wait.CauseR\x05cause\x12\x16\n" +
+	"\x06micros\x18\x02 \x01(\rR\x06micros\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\fR\x03key\x12#\n" +
+	"\rnamespace_sum\x18\x04 \x01(\aR\fnamespaceSum\x12\x19\n" +
+	"\buser_sum\x18\x05 \x01(\aR\auserSum\"j\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10CAUSE_OTHER_WORK\x10\x01\x12\x12\n" +
+	"\x0eCAUSE_OWN_WORK\x10\x02\x12\x0e\n" +
+	"\n" +
+	"CAUSE_LOCK\x10\x03\x12\x10\n" +
+	"\fCAUSE_FREEZE\x10\x04\"H\n" +
 	"\fPolicyNotice\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\">\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
+	"\tadditions\x18\x02 \x01(\x04R\tadditions\">\n" +
 	"\bRequests\x122\n" +
 	"\brequests\x18\x01 \x03(\v2\x16.miruvor.kv.v1.RequestR\brequests\"B\n" +
 	"\tResponses\x125\n" +
@@ -14782,8 +14964,8 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 	return file_kvpb_kv_proto_rawDescData
 }
 
-var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 155)
+var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 156)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                  // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                 // 1: miruvor.kv.v1.ExpireWhen
@@ -14795,490 +14977,494 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(FreezeStep)(0),                 // 7: miruvor.kv.v1.FreezeStep
 	(Kind)(0),                       // 8: miruvor.kv.v1.Kind
 	(Reason)(0),                     // 9: miruvor.kv.v1.Reason
-	(*Condition)(nil),               // 10: miruvor.kv.v1.Condition
-	(*Expiry)(nil),                  // 11: miruvor.kv.v1.Expiry
-	(*Stale)(nil),                   // 12: miruvor.kv.v1.Stale
-	(*Record)(nil),                  // 13: miruvor.kv.v1.Record
-	(*GetRequest)(nil),              // 14: miruvor.kv.v1.GetRequest
-	(*GetResponse)(nil),             // 15: miruvor.kv.v1.GetResponse
-	(*PutRequest)(nil),              // 16: miruvor.kv.v1.PutRequest
-	(*PutResponse)(nil),             // 17: miruvor.kv.v1.PutResponse
-	(*DeleteRequest)(nil),           // 18: miruvor.kv.v1.DeleteRequest
-	(*DeleteResponse)(nil),          // 19: miruvor.kv.v1.DeleteResponse
-	(*IncrementRequest)(nil),        // 20: miruvor.kv.v1.IncrementRequest
-	(*IncrementResponse)(nil),       // 21: miruvor.kv.v1.IncrementResponse
-	(*IncrementFloatRequest)(nil),   // 22: miruvor.kv.v1.IncrementFloatRequest
-	(*IncrementFloatResponse)(nil),  // 23: miruvor.kv.v1.IncrementFloatResponse
-	(*AppendRequest)(nil),           // 24: miruvor.kv.v1.AppendRequest
-	(*AppendResponse)(nil),          // 25: miruvor.kv.v1.AppendResponse
-	(*SetRangeRequest)(nil),         // 26: miruvor.kv.v1.SetRangeRequest
-	(*SetRangeResponse)(nil),        // 27: miruvor.kv.v1.SetRangeResponse
-	(*ExpireRequest)(nil),           // 28: miruvor.kv.v1.ExpireRequest
-	(*ExpireResponse)(nil),          // 29: miruvor.kv.v1.ExpireResponse
-	(*BatchGetRequest)(nil),         // 30: miruvor.kv.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),        // 31: miruvor.kv.v1.BatchGetResponse
-	(*BatchGetAnswer)(nil),          // 32: miruvor.kv.v1.BatchGetAnswer
-	(*GenericWrite)(nil),            // 33: miruvor.kv.v1.GenericWrite
-	(*GenericResult)(nil),           // 34: miruvor.kv.v1.GenericResult
-	(*Write)(nil),                   // 35: miruvor.kv.v1.Write
-	(*WriteAnswer)(nil),             // 36: miruvor.kv.v1.WriteAnswer
-	(*BatchWriteRequest)(nil),       // 37: miruvor.kv.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),      // 38: miruvor.kv.v1.BatchWriteResponse
-	(*Compare)(nil),                 // 39: miruvor.kv.v1.Compare
-	(*RangeCondition)(nil),          // 40: miruvor.kv.v1.RangeCondition
-	(*KeyVersion)(nil),              // 41: miruvor.kv.v1.KeyVersion
-	(*TxnOp)(nil),                   // 42: miruvor.kv.v1.TxnOp
-	(*TxnRequest)(nil),              // 43: miruvor.kv.v1.TxnRequest
-	(*TxnAnswer)(nil),               // 44: miruvor.kv.v1.TxnAnswer
-	(*TxnResponse)(nil),             // 45: miruvor.kv.v1.TxnResponse
-	(*LargeTxnRequest)(nil),         // 46: miruvor.kv.v1.LargeTxnRequest
-	(*TxnPiece)(nil),                // 47: miruvor.kv.v1.TxnPiece
-	(*RangeCompare)(nil),            // 48: miruvor.kv.v1.RangeCompare
-	(*LargeTxnResponse)(nil),        // 49: miruvor.kv.v1.LargeTxnResponse
-	(*TxnAttempt)(nil),              // 50: miruvor.kv.v1.TxnAttempt
-	(*TxnPart)(nil),                 // 51: miruvor.kv.v1.TxnPart
-	(*TxnResult)(nil),               // 52: miruvor.kv.v1.TxnResult
-	(*TxnBranch)(nil),               // 53: miruvor.kv.v1.TxnBranch
-	(*TxnPrepareRequest)(nil),       // 54: miruvor.kv.v1.TxnPrepareRequest
-	(*TxnPrepareResponse)(nil),      // 55: miruvor.kv.v1.TxnPrepareResponse
-	(*TxnOthers)(nil),               // 56: miruvor.kv.v1.TxnOthers
-	(*TxnDecideRequest)(nil),        // 57: miruvor.kv.v1.TxnDecideRequest
-	(*TxnAbortRequest)(nil),         // 58: miruvor.kv.v1.TxnAbortRequest
-	(*TxnDecision)(nil),             // 59: miruvor.kv.v1.TxnDecision
-	(*TxnOutcome)(nil),              // 60: miruvor.kv.v1.TxnOutcome
-	(*TxnFinishRequest)(nil),        // 61: miruvor.kv.v1.TxnFinishRequest
-	(*TxnFinishResponse)(nil),       // 62: miruvor.kv.v1.TxnFinishResponse
-	(*TxnForgetRequest)(nil),        // 63: miruvor.kv.v1.TxnForgetRequest
-	(*TxnForgetResponse)(nil),       // 64: miruvor.kv.v1.TxnForgetResponse
-	(*TxnLock)(nil),                 // 65: miruvor.kv.v1.TxnLock
-	(*FetchRequest)(nil),            // 66: miruvor.kv.v1.FetchRequest
-	(*FetchResponse)(nil),           // 67: miruvor.kv.v1.FetchResponse
-	(*CountersRequest)(nil),         // 68: miruvor.kv.v1.CountersRequest
-	(*Removals)(nil),                // 69: miruvor.kv.v1.Removals
-	(*CountersResponse)(nil),        // 70: miruvor.kv.v1.CountersResponse
-	(*OpenTxnsRequest)(nil),         // 71: miruvor.kv.v1.OpenTxnsRequest
-	(*OpenTxnsResponse)(nil),        // 72: miruvor.kv.v1.OpenTxnsResponse
-	(*OpenTxn)(nil),                 // 73: miruvor.kv.v1.OpenTxn
-	(*Piece)(nil),                   // 74: miruvor.kv.v1.Piece
-	(*Element)(nil),                 // 75: miruvor.kv.v1.Element
-	(*DumpRequest)(nil),             // 76: miruvor.kv.v1.DumpRequest
-	(*DumpResponse)(nil),            // 77: miruvor.kv.v1.DumpResponse
-	(*LoadRequest)(nil),             // 78: miruvor.kv.v1.LoadRequest
-	(*LoadResponse)(nil),            // 79: miruvor.kv.v1.LoadResponse
-	(*BatchLoadRequest)(nil),        // 80: miruvor.kv.v1.BatchLoadRequest
-	(*BatchLoadResponse)(nil),       // 81: miruvor.kv.v1.BatchLoadResponse
-	(*BatchLoadAnswer)(nil),         // 82: miruvor.kv.v1.BatchLoadAnswer
-	(*FetchNodesRequest)(nil),       // 83: miruvor.kv.v1.FetchNodesRequest
-	(*FetchNodesResponse)(nil),      // 84: miruvor.kv.v1.FetchNodesResponse
-	(*CollectionNode)(nil),          // 85: miruvor.kv.v1.CollectionNode
-	(*WaitRequest)(nil),             // 86: miruvor.kv.v1.WaitRequest
-	(*WaitResponse)(nil),            // 87: miruvor.kv.v1.WaitResponse
-	(*ScanRequest)(nil),             // 88: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),            // 89: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),      // 90: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),     // 91: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),         // 92: miruvor.kv.v1.ScanPageRequest
-	(*EtcdScan)(nil),                // 93: miruvor.kv.v1.EtcdScan
-	(*EtcdPage)(nil),                // 94: miruvor.kv.v1.EtcdPage
-	(*Targets)(nil),                 // 95: miruvor.kv.v1.Targets
-	(*ScanPageResponse)(nil),        // 96: miruvor.kv.v1.ScanPageResponse
-	(*PageStamp)(nil),               // 97: miruvor.kv.v1.PageStamp
-	(*DeletePageRequest)(nil),       // 98: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),      // 99: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),            // 100: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),           // 101: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),          // 102: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),            // 103: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),         // 104: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),            // 105: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                  // 106: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),            // 107: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),         // 108: miruvor.kv.v1.FeedPageRequest
-	(*FeedFilter)(nil),              // 109: miruvor.kv.v1.FeedFilter
-	(*KeptValue)(nil),               // 110: miruvor.kv.v1.KeptValue
-	(*FeedPageResponse)(nil),        // 111: miruvor.kv.v1.FeedPageResponse
-	(*CreateSnapshotRequest)(nil),   // 112: miruvor.kv.v1.CreateSnapshotRequest
-	(*CreateSnapshotResponse)(nil),  // 113: miruvor.kv.v1.CreateSnapshotResponse
-	(*GetSnapshotRequest)(nil),      // 114: miruvor.kv.v1.GetSnapshotRequest
-	(*ScanSnapshotRequest)(nil),     // 115: miruvor.kv.v1.ScanSnapshotRequest
-	(*ReleaseSnapshotRequest)(nil),  // 116: miruvor.kv.v1.ReleaseSnapshotRequest
-	(*ReleaseSnapshotResponse)(nil), // 117: miruvor.kv.v1.ReleaseSnapshotResponse
-	(*CreateCutRequest)(nil),        // 118: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),       // 119: miruvor.kv.v1.CreateCutResponse
-	(*CutPosition)(nil),             // 120: miruvor.kv.v1.CutPosition
-	(*CutChangesRequest)(nil),       // 121: miruvor.kv.v1.CutChangesRequest
-	(*CutChangesResponse)(nil),      // 122: miruvor.kv.v1.CutChangesResponse
-	(*CollectionEdit)(nil),          // 123: miruvor.kv.v1.CollectionEdit
-	(*ScanCutRequest)(nil),          // 124: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),       // 125: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),      // 126: miruvor.kv.v1.ReleaseCutResponse
-	(*Mode)(nil),                    // 127: miruvor.kv.v1.Mode
-	(*LossSigns)(nil),               // 128: miruvor.kv.v1.LossSigns
-	(*SetModeRequest)(nil),          // 129: miruvor.kv.v1.SetModeRequest
-	(*SetModeResponse)(nil),         // 130: miruvor.kv.v1.SetModeResponse
-	(*Gate)(nil),                    // 131: miruvor.kv.v1.Gate
-	(*SetGateRequest)(nil),          // 132: miruvor.kv.v1.SetGateRequest
-	(*SetGateResponse)(nil),         // 133: miruvor.kv.v1.SetGateResponse
-	(*SetEtcdRequest)(nil),          // 134: miruvor.kv.v1.SetEtcdRequest
-	(*SetEtcdResponse)(nil),         // 135: miruvor.kv.v1.SetEtcdResponse
-	(*StandbyWriteRequest)(nil),     // 136: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyEditRequest)(nil),      // 137: miruvor.kv.v1.StandbyEditRequest
-	(*StandbyEditResponse)(nil),     // 138: miruvor.kv.v1.StandbyEditResponse
-	(*StandbyWriteResponse)(nil),    // 139: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),                // 140: miruvor.kv.v1.CutToken
-	(*SnapshotRange)(nil),           // 141: miruvor.kv.v1.SnapshotRange
-	(*CutPin)(nil),                  // 142: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),          // 143: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),         // 144: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),          // 145: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),           // 146: miruvor.kv.v1.PinGetRequest
-	(*EvictRequest)(nil),            // 147: miruvor.kv.v1.EvictRequest
-	(*SetFreezeRequest)(nil),        // 148: miruvor.kv.v1.SetFreezeRequest
-	(*SetFreezeResponse)(nil),       // 149: miruvor.kv.v1.SetFreezeResponse
-	(*EvictTarget)(nil),             // 150: miruvor.kv.v1.EvictTarget
-	(*ColdKeys)(nil),                // 151: miruvor.kv.v1.ColdKeys
-	(*EvictResponse)(nil),           // 152: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                 // 153: miruvor.kv.v1.Session
-	(*Target)(nil),                  // 154: miruvor.kv.v1.Target
-	(*Request)(nil),                 // 155: miruvor.kv.v1.Request
-	(*Response)(nil),                // 156: miruvor.kv.v1.Response
-	(*PolicyNotice)(nil),            // 157: miruvor.kv.v1.PolicyNotice
-	(*Requests)(nil),                // 158: miruvor.kv.v1.Requests
-	(*Responses)(nil),               // 159: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),              // 160: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),             // 161: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),            // 162: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),             // 163: miruvor.kv.v1.PackedError
-	(*Successor)(nil),               // 164: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),        // 165: miruvor.meta.v1.HashRange
-	(*metapb.SpreadProgress)(nil),   // 166: miruvor.meta.v1.SpreadProgress
-	(*metapb.Epoch)(nil),            // 167: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 168: miruvor.meta.v1.Peer
+	(Wait_Cause)(0),                 // 10: miruvor.kv.v1.Wait.Cause
+	(*Condition)(nil),               // 11: miruvor.kv.v1.Condition
+	(*Expiry)(nil),                  // 12: miruvor.kv.v1.Expiry
+	(*Stale)(nil),                   // 13: miruvor.kv.v1.Stale
+	(*Record)(nil),                  // 14: miruvor.kv.v1.Record
+	(*GetRequest)(nil),              // 15: miruvor.kv.v1.GetRequest
+	(*GetResponse)(nil),             // 16: miruvor.kv.v1.GetResponse
+	(*PutRequest)(nil),              // 17: miruvor.kv.v1.PutRequest
+	(*PutResponse)(nil),             // 18: miruvor.kv.v1.PutResponse
+	(*DeleteRequest)(nil),           // 19: miruvor.kv.v1.DeleteRequest
+	(*DeleteResponse)(nil),          // 20: miruvor.kv.v1.DeleteResponse
+	(*IncrementRequest)(nil),        // 21: miruvor.kv.v1.IncrementRequest
+	(*IncrementResponse)(nil),       // 22: miruvor.kv.v1.IncrementResponse
+	(*IncrementFloatRequest)(nil),   // 23: miruvor.kv.v1.IncrementFloatRequest
+	(*IncrementFloatResponse)(nil),  // 24: miruvor.kv.v1.IncrementFloatResponse
+	(*AppendRequest)(nil),           // 25: miruvor.kv.v1.AppendRequest
+	(*AppendResponse)(nil),          // 26: miruvor.kv.v1.AppendResponse
+	(*SetRangeRequest)(nil),         // 27: miruvor.kv.v1.SetRangeRequest
+	(*SetRangeResponse)(nil),        // 28: miruvor.kv.v1.SetRangeResponse
+	(*ExpireRequest)(nil),           // 29: miruvor.kv.v1.ExpireRequest
+	(*ExpireResponse)(nil),          // 30: miruvor.kv.v1.ExpireResponse
+	(*BatchGetRequest)(nil),         // 31: miruvor.kv.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),        // 32: miruvor.kv.v1.BatchGetResponse
+	(*BatchGetAnswer)(nil),          // 33: miruvor.kv.v1.BatchGetAnswer
+	(*GenericWrite)(nil),            // 34: miruvor.kv.v1.GenericWrite
+	(*GenericResult)(nil),           // 35: miruvor.kv.v1.GenericResult
+	(*Write)(nil),                   // 36: miruvor.kv.v1.Write
+	(*WriteAnswer)(nil),             // 37: miruvor.kv.v1.WriteAnswer
+	(*BatchWriteRequest)(nil),       // 38: miruvor.kv.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),      // 39: miruvor.kv.v1.BatchWriteResponse
+	(*Compare)(nil),                 // 40: miruvor.kv.v1.Compare
+	(*RangeCondition)(nil),          // 41: miruvor.kv.v1.RangeCondition
+	(*KeyVersion)(nil),              // 42: miruvor.kv.v1.KeyVersion
+	(*TxnOp)(nil),                   // 43: miruvor.kv.v1.TxnOp
+	(*TxnRequest)(nil),              // 44: miruvor.kv.v1.TxnRequest
+	(*TxnAnswer)(nil),               // 45: miruvor.kv.v1.TxnAnswer
+	(*TxnResponse)(nil),             // 46: miruvor.kv.v1.TxnResponse
+	(*LargeTxnRequest)(nil),         // 47: miruvor.kv.v1.LargeTxnRequest
+	(*TxnPiece)(nil),                // 48: miruvor.kv.v1.TxnPiece
+	(*RangeCompare)(nil),            // 49: miruvor.kv.v1.RangeCompare
+	(*LargeTxnResponse)(nil),        // 50: miruvor.kv.v1.LargeTxnResponse
+	(*TxnAttempt)(nil),              // 51: miruvor.kv.v1.TxnAttempt
+	(*TxnPart)(nil),                 // 52: miruvor.kv.v1.TxnPart
+	(*TxnResult)(nil),               // 53: miruvor.kv.v1.TxnResult
+	(*TxnBranch)(nil),               // 54: miruvor.kv.v1.TxnBranch
+	(*TxnPrepareRequest)(nil),       // 55: miruvor.kv.v1.TxnPrepareRequest
+	(*TxnPrepareResponse)(nil),      // 56: miruvor.kv.v1.TxnPrepareResponse
+	(*TxnOthers)(nil),               // 57: miruvor.kv.v1.TxnOthers
+	(*TxnDecideRequest)(nil),        // 58: miruvor.kv.v1.TxnDecideRequest
+	(*TxnAbortRequest)(nil),         // 59: miruvor.kv.v1.TxnAbortRequest
+	(*TxnDecision)(nil),             // 60: miruvor.kv.v1.TxnDecision
+	(*TxnOutcome)(nil),              // 61: miruvor.kv.v1.TxnOutcome
+	(*TxnFinishRequest)(nil),        // 62: miruvor.kv.v1.TxnFinishRequest
+	(*TxnFinishResponse)(nil),       // 63: miruvor.kv.v1.TxnFinishResponse
+	(*TxnForgetRequest)(nil),        // 64: miruvor.kv.v1.TxnForgetRequest
+	(*TxnForgetResponse)(nil),       // 65: miruvor.kv.v1.TxnForgetResponse
+	(*TxnLock)(nil),                 // 66: miruvor.kv.v1.TxnLock
+	(*FetchRequest)(nil),            // 67: miruvor.kv.v1.FetchRequest
+	(*FetchResponse)(nil),           // 68: miruvor.kv.v1.FetchResponse
+	(*CountersRequest)(nil),         // 69: miruvor.kv.v1.CountersRequest
+	(*Removals)(nil),                // 70: miruvor.kv.v1.Removals
+	(*CountersResponse)(nil),        // 71: miruvor.kv.v1.CountersResponse
+	(*OpenTxnsRequest)(nil),         // 72: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),        // 73: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                 // 74: miruvor.kv.v1.OpenTxn
+	(*Piece)(nil),                   // 75: miruvor.kv.v1.Piece
+	(*Element)(nil),                 // 76: miruvor.kv.v1.Element
+	(*DumpRequest)(nil),             // 77: miruvor.kv.v1.DumpRequest
+	(*DumpResponse)(nil),            // 78: miruvor.kv.v1.DumpResponse
+	(*LoadRequest)(nil),             // 79: miruvor.kv.v1.LoadRequest
+	(*LoadResponse)(nil),            // 80: miruvor.kv.v1.LoadResponse
+	(*BatchLoadRequest)(nil),        // 81: miruvor.kv.v1.BatchLoadRequest
+	(*BatchLoadResponse)(nil),       // 82: miruvor.kv.v1.BatchLoadResponse
+	(*BatchLoadAnswer)(nil),         // 83: miruvor.kv.v1.BatchLoadAnswer
+	(*FetchNodesRequest)(nil),       // 84: miruvor.kv.v1.FetchNodesRequest
+	(*FetchNodesResponse)(nil),      // 85: miruvor.kv.v1.FetchNodesResponse
+	(*CollectionNode)(nil),          // 86: miruvor.kv.v1.CollectionNode
+	(*WaitRequest)(nil),             // 87: miruvor.kv.v1.WaitRequest
+	(*WaitResponse)(nil),            // 88: miruvor.kv.v1.WaitResponse
+	(*ScanRequest)(nil),             // 89: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),            // 90: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),      // 91: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),     // 92: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),         // 93: miruvor.kv.v1.ScanPageRequest
+	(*EtcdScan)(nil),                // 94: miruvor.kv.v1.EtcdScan
+	(*EtcdPage)(nil),                // 95: miruvor.kv.v1.EtcdPage
+	(*Targets)(nil),                 // 96: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),        // 97: miruvor.kv.v1.ScanPageResponse
+	(*PageStamp)(nil),               // 98: miruvor.kv.v1.PageStamp
+	(*DeletePageRequest)(nil),       // 99: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),      // 100: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),            // 101: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),           // 102: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),          // 103: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),            // 104: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),         // 105: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),            // 106: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                  // 107: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),            // 108: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),         // 109: miruvor.kv.v1.FeedPageRequest
+	(*FeedFilter)(nil),              // 110: miruvor.kv.v1.FeedFilter
+	(*KeptValue)(nil),               // 111: miruvor.kv.v1.KeptValue
+	(*FeedPageResponse)(nil),        // 112: miruvor.kv.v1.FeedPageResponse
+	(*CreateSnapshotRequest)(nil),   // 113: miruvor.kv.v1.CreateSnapshotRequest
+	(*CreateSnapshotResponse)(nil),  // 114: miruvor.kv.v1.CreateSnapshotResponse
+	(*GetSnapshotRequest)(nil),      // 115: miruvor.kv.v1.GetSnapshotRequest
+	(*ScanSnapshotRequest)(nil),     // 116: miruvor.kv.v1.ScanSnapshotRequest
+	(*ReleaseSnapshotRequest)(nil),  // 117: miruvor.kv.v1.ReleaseSnapshotRequest
+	(*ReleaseSnapshotResponse)(nil), // 118: miruvor.kv.v1.ReleaseSnapshotResponse
+	(*CreateCutRequest)(nil),        // 119: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),       // 120: miruvor.kv.v1.CreateCutResponse
+	(*CutPosition)(nil),             // 121: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),       // 122: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),      // 123: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),          // 124: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),          // 125: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),       // 126: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),      // 127: miruvor.kv.v1.ReleaseCutResponse
+	(*Mode)(nil),                    // 128: miruvor.kv.v1.Mode
+	(*LossSigns)(nil),               // 129: miruvor.kv.v1.LossSigns
+	(*SetModeRequest)(nil),          // 130: miruvor.kv.v1.SetModeRequest
+	(*SetModeResponse)(nil),         // 131: miruvor.kv.v1.SetModeResponse
+	(*Gate)(nil),                    // 132: miruvor.kv.v1.Gate
+	(*SetGateRequest)(nil),          // 133: miruvor.kv.v1.SetGateRequest
+	(*SetGateResponse)(nil),         // 134: miruvor.kv.v1.SetGateResponse
+	(*SetEtcdRequest)(nil),          // 135: miruvor.kv.v1.SetEtcdRequest
+	(*SetEtcdResponse)(nil),         // 136: miruvor.kv.v1.SetEtcdResponse
+	(*StandbyWriteRequest)(nil),     // 137: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyEditRequest)(nil),      // 138: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),     // 139: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),    // 140: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),                // 141: miruvor.kv.v1.CutToken
+	(*SnapshotRange)(nil),           // 142: miruvor.kv.v1.SnapshotRange
+	(*CutPin)(nil),                  // 143: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),          // 144: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),         // 145: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),          // 146: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),           // 147: miruvor.kv.v1.PinGetRequest
+	(*EvictRequest)(nil),            // 148: miruvor.kv.v1.EvictRequest
+	(*SetFreezeRequest)(nil),        // 149: miruvor.kv.v1.SetFreezeRequest
+	(*SetFreezeResponse)(nil),       // 150: miruvor.kv.v1.SetFreezeResponse
+	(*EvictTarget)(nil),             // 151: miruvor.kv.v1.EvictTarget
+	(*ColdKeys)(nil),                // 152: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),           // 153: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                 // 154: miruvor.kv.v1.Session
+	(*Target)(nil),                  // 155: miruvor.kv.v1.Target
+	(*Request)(nil),                 // 156: miruvor.kv.v1.Request
+	(*Response)(nil),                // 157: miruvor.kv.v1.Response
+	(*Wait)(nil),                    // 158: miruvor.kv.v1.Wait
+	(*PolicyNotice)(nil),            // 159: miruvor.kv.v1.PolicyNotice
+	(*Requests)(nil),                // 160: miruvor.kv.v1.Requests
+	(*Responses)(nil),               // 161: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),              // 162: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),             // 163: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),            // 164: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),             // 165: miruvor.kv.v1.PackedError
+	(*Successor)(nil),               // 166: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),        // 167: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),   // 168: miruvor.meta.v1.SpreadProgress
+	(*metapb.Epoch)(nil),            // 169: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 170: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	123, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
-	12,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	124, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	13,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
-	10,  // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
-	11,  // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	13,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
-	10,  // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
-	13,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
-	10,  // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
-	13,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
-	10,  // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
-	13,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
-	10,  // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
-	13,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
-	10,  // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
-	13,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
-	11,  // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	11,  // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
+	12,  // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	14,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
+	11,  // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
+	14,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
+	11,  // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
+	14,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
+	11,  // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
+	14,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
+	11,  // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
+	14,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
+	11,  // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
+	14,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
+	12,  // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
 	1,   // 18: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
-	10,  // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
-	13,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
-	12,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	32,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
-	15,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	161, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	10,  // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
-	11,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
-	13,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
-	16,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	18,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	20,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	22,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	24,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	26,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	28,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	33,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	161, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	17,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	19,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	21,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	23,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	25,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	27,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	29,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	34,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
-	35,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	36,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	10,  // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
-	40,  // 48: miruvor.kv.v1.Compare.range:type_name -> miruvor.kv.v1.RangeCondition
-	41,  // 49: miruvor.kv.v1.RangeCondition.records:type_name -> miruvor.kv.v1.KeyVersion
-	14,  // 50: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
-	35,  // 51: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
-	39,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
-	42,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
-	42,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	161, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	15,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
-	36,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
-	44,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	161, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
-	43,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
-	48,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
-	47,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
-	39,  // 63: miruvor.kv.v1.TxnPiece.absences:type_name -> miruvor.kv.v1.Compare
-	45,  // 64: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	43,  // 65: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	13,  // 66: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	52,  // 67: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	52,  // 68: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	165, // 69: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
-	50,  // 70: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	51,  // 71: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	53,  // 72: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	53,  // 73: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	50,  // 74: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	51,  // 75: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	56,  // 76: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	56,  // 77: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	50,  // 78: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	153, // 79: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	60,  // 80: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	65,  // 81: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	53,  // 82: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	50,  // 83: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	50,  // 84: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	50,  // 85: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	15,  // 86: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	95,  // 87: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
-	69,  // 88: miruvor.kv.v1.CountersResponse.removals:type_name -> miruvor.kv.v1.Removals
-	73,  // 89: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	50,  // 90: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	11,  // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
+	14,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
+	13,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	33,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
+	16,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
+	163, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	11,  // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	12,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	14,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	17,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	19,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	21,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	23,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	25,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	27,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	29,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	34,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	163, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	18,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	20,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	22,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	24,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	26,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	28,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	30,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	35,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	36,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	37,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	11,  // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
+	41,  // 48: miruvor.kv.v1.Compare.range:type_name -> miruvor.kv.v1.RangeCondition
+	42,  // 49: miruvor.kv.v1.RangeCondition.records:type_name -> miruvor.kv.v1.KeyVersion
+	15,  // 50: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	36,  // 51: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	40,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	43,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	43,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	163, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	16,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	37,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	45,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	163, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
+	44,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
+	49,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
+	48,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
+	40,  // 63: miruvor.kv.v1.TxnPiece.absences:type_name -> miruvor.kv.v1.Compare
+	46,  // 64: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	44,  // 65: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	14,  // 66: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	53,  // 67: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	53,  // 68: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	167, // 69: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
+	51,  // 70: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	52,  // 71: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	54,  // 72: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	54,  // 73: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	51,  // 74: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	52,  // 75: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	57,  // 76: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	57,  // 77: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	51,  // 78: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	154, // 79: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	61,  // 80: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	66,  // 81: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	54,  // 82: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	51,  // 83: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	51,  // 84: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	51,  // 85: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	16,  // 86: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	96,  // 87: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
+	70,  // 88: miruvor.kv.v1.CountersResponse.removals:type_name -> miruvor.kv.v1.Removals
+	74,  // 89: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	51,  // 90: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	0,   // 91: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	75,  // 92: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	12,  // 93: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	74,  // 94: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	74,  // 95: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	11,  // 96: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	10,  // 97: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	78,  // 98: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	82,  // 99: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	79,  // 100: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	161, // 101: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	15,  // 102: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	85,  // 103: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	12,  // 104: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	13,  // 105: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	153, // 106: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	12,  // 107: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	95,  // 108: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	93,  // 109: miruvor.kv.v1.ScanPageRequest.etcd:type_name -> miruvor.kv.v1.EtcdScan
-	13,  // 110: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	123, // 111: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	107, // 112: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	97,  // 113: miruvor.kv.v1.ScanPageResponse.stamps:type_name -> miruvor.kv.v1.PageStamp
-	70,  // 114: miruvor.kv.v1.ScanPageResponse.counters:type_name -> miruvor.kv.v1.CountersResponse
-	94,  // 115: miruvor.kv.v1.ScanPageResponse.etcd:type_name -> miruvor.kv.v1.EtcdPage
-	106, // 116: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	103, // 117: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	100, // 118: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	105, // 119: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	101, // 120: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	161, // 121: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	76,  // 92: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	13,  // 93: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	75,  // 94: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	75,  // 95: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	12,  // 96: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	11,  // 97: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	79,  // 98: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	83,  // 99: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	80,  // 100: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	163, // 101: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	16,  // 102: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	86,  // 103: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	13,  // 104: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	14,  // 105: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	154, // 106: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	13,  // 107: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	96,  // 108: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	94,  // 109: miruvor.kv.v1.ScanPageRequest.etcd:type_name -> miruvor.kv.v1.EtcdScan
+	14,  // 110: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	124, // 111: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	108, // 112: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	98,  // 113: miruvor.kv.v1.ScanPageResponse.stamps:type_name -> miruvor.kv.v1.PageStamp
+	71,  // 114: miruvor.kv.v1.ScanPageResponse.counters:type_name -> miruvor.kv.v1.CountersResponse
+	95,  // 115: miruvor.kv.v1.ScanPageResponse.etcd:type_name -> miruvor.kv.v1.EtcdPage
+	107, // 116: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	104, // 117: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	101, // 118: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	106, // 119: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	102, // 120: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	163, // 121: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
 	2,   // 122: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	3,   // 123: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 124: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	107, // 125: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	165, // 126: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	110, // 127: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
-	109, // 128: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
-	107, // 129: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	88,  // 130: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	120, // 131: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	131, // 132: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	165, // 133: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	107, // 134: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	120, // 135: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	13,  // 136: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	123, // 137: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	107, // 138: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	88,  // 139: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	108, // 125: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	167, // 126: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	111, // 127: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
+	110, // 128: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
+	108, // 129: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	89,  // 130: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	121, // 131: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	132, // 132: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	167, // 133: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	108, // 134: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	121, // 135: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	14,  // 136: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	124, // 137: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	108, // 138: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	89,  // 139: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
 	4,   // 140: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	128, // 141: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	127, // 142: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	127, // 143: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	128, // 144: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	129, // 141: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	128, // 142: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	128, // 143: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	129, // 144: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
 	5,   // 145: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
-	131, // 146: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	166, // 147: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
-	131, // 148: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	37,  // 149: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	78,  // 150: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	80,  // 151: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	137, // 152: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	11,  // 153: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	38,  // 154: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	79,  // 155: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	81,  // 156: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	138, // 157: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	142, // 158: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	141, // 159: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	165, // 160: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	132, // 146: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	168, // 147: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	132, // 148: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	38,  // 149: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	79,  // 150: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	81,  // 151: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	138, // 152: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	12,  // 153: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	39,  // 154: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	80,  // 155: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	82,  // 156: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	139, // 157: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	143, // 158: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	142, // 159: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	167, // 160: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
 	6,   // 161: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	141, // 162: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	107, // 163: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	131, // 164: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	92,  // 165: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	120, // 166: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	14,  // 167: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	150, // 168: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	142, // 162: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	108, // 163: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	132, // 164: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	93,  // 165: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	121, // 166: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	15,  // 167: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	151, // 168: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
 	7,   // 169: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
-	151, // 170: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	167, // 171: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	154, // 172: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	14,  // 173: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	16,  // 174: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	18,  // 175: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	20,  // 176: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	92,  // 177: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	22,  // 178: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	24,  // 179: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	26,  // 180: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	28,  // 181: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	37,  // 182: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	98,  // 183: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	33,  // 184: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	43,  // 185: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	108, // 186: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	46,  // 187: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	54,  // 188: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	57,  // 189: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	61,  // 190: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	58,  // 191: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	63,  // 192: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	66,  // 193: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	71,  // 194: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	83,  // 195: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	86,  // 196: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	68,  // 197: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	143, // 198: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	145, // 199: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	146, // 200: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	129, // 201: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	132, // 202: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	147, // 203: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	148, // 204: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
-	153, // 205: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	161, // 206: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	15,  // 207: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	17,  // 208: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	19,  // 209: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	21,  // 210: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	96,  // 211: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	23,  // 212: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	25,  // 213: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	27,  // 214: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	29,  // 215: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	38,  // 216: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	99,  // 217: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	34,  // 218: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	45,  // 219: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	111, // 220: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	49,  // 221: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	55,  // 222: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	59,  // 223: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	62,  // 224: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	59,  // 225: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	64,  // 226: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	67,  // 227: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	72,  // 228: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	84,  // 229: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	87,  // 230: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	70,  // 231: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	144, // 232: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	96,  // 233: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	15,  // 234: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	127, // 235: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	133, // 236: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	152, // 237: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	149, // 238: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
-	157, // 239: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
-	155, // 240: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	156, // 241: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	8,   // 242: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	9,   // 243: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	160, // 244: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	167, // 245: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	164, // 246: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	65,  // 247: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	131, // 248: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	163, // 249: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	161, // 250: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	165, // 251: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	167, // 252: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	168, // 253: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	14,  // 254: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	16,  // 255: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	18,  // 256: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	20,  // 257: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	22,  // 258: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	24,  // 259: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	26,  // 260: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	28,  // 261: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	30,  // 262: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	37,  // 263: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	43,  // 264: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	88,  // 265: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	90,  // 266: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	100, // 267: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	102, // 268: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	112, // 269: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	114, // 270: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	115, // 271: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	116, // 272: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	118, // 273: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	124, // 274: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	121, // 275: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	125, // 276: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	76,  // 277: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	78,  // 278: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	80,  // 279: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	129, // 280: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	136, // 281: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	132, // 282: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	134, // 283: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
-	158, // 284: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	158, // 285: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	15,  // 286: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	17,  // 287: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	19,  // 288: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	21,  // 289: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	23,  // 290: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	25,  // 291: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	27,  // 292: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	29,  // 293: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	31,  // 294: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	38,  // 295: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	45,  // 296: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	89,  // 297: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	91,  // 298: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	101, // 299: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	104, // 300: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	113, // 301: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	31,  // 302: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	89,  // 303: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	117, // 304: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	119, // 305: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	89,  // 306: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	122, // 307: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	126, // 308: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	77,  // 309: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	79,  // 310: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	81,  // 311: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	130, // 312: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	139, // 313: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	133, // 314: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	135, // 315: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
-	159, // 316: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	159, // 317: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	286, // [286:318] is the sub-list for method output_type
-	254, // [254:286] is the sub-list for method input_type
-	254, // [254:254] is the sub-list for extension type_name
-	254, // [254:254] is the sub-list for extension extendee
-	0,   // [0:254] is the sub-list for field type_name
+	152, // 170: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	169, // 171: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	155, // 172: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	15,  // 173: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	17,  // 174: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	19,  // 175: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	21,  // 176: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	93,  // 177: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	23,  // 178: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	25,  // 179: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	27,  // 180: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	29,  // 181: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	38,  // 182: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	99,  // 183: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	34,  // 184: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	44,  // 185: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	109, // 186: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	47,  // 187: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	55,  // 188: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	58,  // 189: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	62,  // 190: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	59,  // 191: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	64,  // 192: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	67,  // 193: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	72,  // 194: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	84,  // 195: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	87,  // 196: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	69,  // 197: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	144, // 198: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	146, // 199: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	147, // 200: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	130, // 201: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	133, // 202: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	148, // 203: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	149, // 204: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
+	154, // 205: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	158, // 206: miruvor.kv.v1.Response.waited:type_name -> miruvor.kv.v1.Wait
+	163, // 207: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	16,  // 208: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	18,  // 209: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	20,  // 210: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	22,  // 211: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	97,  // 212: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	24,  // 213: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	26,  // 214: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	28,  // 215: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	30,  // 216: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	39,  // 217: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	100, // 218: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	35,  // 219: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	46,  // 220: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	112, // 221: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	50,  // 222: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	56,  // 223: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	60,  // 224: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	63,  // 225: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	60,  // 226: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	65,  // 227: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	68,  // 228: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	73,  // 229: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	85,  // 230: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	88,  // 231: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	71,  // 232: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	145, // 233: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	97,  // 234: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	16,  // 235: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	128, // 236: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	134, // 237: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	153, // 238: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	150, // 239: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
+	159, // 240: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	10,  // 241: miruvor.kv.v1.Wait.cause:type_name -> miruvor.kv.v1.Wait.Cause
+	156, // 242: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	157, // 243: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	8,   // 244: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	9,   // 245: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	162, // 246: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	169, // 247: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	166, // 248: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	66,  // 249: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	132, // 250: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	165, // 251: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	163, // 252: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	167, // 253: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	169, // 254: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	170, // 255: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	15,  // 256: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	17,  // 257: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	19,  // 258: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	21,  // 259: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	23,  // 260: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	25,  // 261: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	27,  // 262: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	29,  // 263: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	31,  // 264: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	38,  // 265: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	44,  // 266: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	89,  // 267: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	91,  // 268: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	101, // 269: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	103, // 270: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	113, // 271: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	115, // 272: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	116, // 273: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	117, // 274: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	119, // 275: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	125, // 276: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	122, // 277: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	126, // 278: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	77,  // 279: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	79,  // 280: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	81,  // 281: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	130, // 282: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	137, // 283: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	133, // 284: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	135, // 285: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
+	160, // 286: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	160, // 287: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	16,  // 288: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	18,  // 289: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	20,  // 290: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	22,  // 291: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	24,  // 292: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	26,  // 293: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	28,  // 294: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	30,  // 295: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	32,  // 296: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	39,  // 297: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	46,  // 298: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	90,  // 299: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	92,  // 300: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	102, // 301: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	105, // 302: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	114, // 303: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	32,  // 304: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	90,  // 305: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	118, // 306: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	120, // 307: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	90,  // 308: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	123, // 309: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	127, // 310: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	78,  // 311: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	80,  // 312: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	82,  // 313: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	131, // 314: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	140, // 315: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	134, // 316: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	136, // 317: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
+	161, // 318: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	161, // 319: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	288, // [288:320] is the sub-list for method output_type
+	256, // [256:288] is the sub-list for method input_type
+	256, // [256:256] is the sub-list for extension type_name
+	256, // [256:256] is the sub-list for extension extendee
+	0,   // [0:256] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -15423,8 +15609,8 @@ func file_kvpb_kv_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
-			NumEnums:      10,
-			NumMessages:   155,
+			NumEnums:      11,
+			NumMessages:   156,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

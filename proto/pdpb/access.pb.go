@@ -215,7 +215,9 @@ type AccessPolicy struct {
 	// Only in a RouteUpdate: what every store is certain to provide.
 	Durability *metapb.Durability `protobuf:"bytes,31,opt,name=durability,proto3" json:"durability,omitempty"`
 	// Only in a RouteUpdate: a majority syncs each write in all shards. Unset while the placement driver does not know.
-	MajoritySync  *bool `protobuf:"varint,58,opt,name=majority_sync,json=majoritySync,proto3,oneof" json:"majority_sync,omitempty"`
+	MajoritySync *bool `protobuf:"varint,58,opt,name=majority_sync,json=majoritySync,proto3,oneof" json:"majority_sync,omitempty"`
+	// Only the placement driver sets it.
+	Additions     *Additions `protobuf:"bytes,59,opt,name=additions,proto3" json:"additions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +357,67 @@ func (x *AccessPolicy) GetMajoritySync() bool {
 	return false
 }
 
+func (x *AccessPolicy) GetAdditions() *Additions {
+	if x != nil {
+		return x.Additions
+	}
+	return nil
+}
+
+// Additions counts the latest revisions of a policy that have taken nothing away and moved no keys.
+type Additions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Count uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// The count holds only while this is the policy's first nonce. Otherwise a driver has changed the policy without counting.
+	Nonce         uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Additions) Reset() {
+	*x = Additions{}
+	mi := &file_pdpb_access_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Additions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Additions) ProtoMessage() {}
+
+func (x *Additions) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Additions.ProtoReflect.Descriptor instead.
+func (*Additions) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Additions) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Additions) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
 // Namespace is a set of 16 databases and of channels, under one prefix.
 type Namespace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -392,7 +455,7 @@ type Namespace struct {
 
 func (x *Namespace) Reset() {
 	*x = Namespace{}
-	mi := &file_pdpb_access_proto_msgTypes[1]
+	mi := &file_pdpb_access_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +467,7 @@ func (x *Namespace) String() string {
 func (*Namespace) ProtoMessage() {}
 
 func (x *Namespace) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[1]
+	mi := &file_pdpb_access_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +480,7 @@ func (x *Namespace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
 func (*Namespace) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{1}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Namespace) GetName() string {
@@ -527,7 +590,7 @@ type Spreading struct {
 
 func (x *Spreading) Reset() {
 	*x = Spreading{}
-	mi := &file_pdpb_access_proto_msgTypes[2]
+	mi := &file_pdpb_access_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -539,7 +602,7 @@ func (x *Spreading) String() string {
 func (*Spreading) ProtoMessage() {}
 
 func (x *Spreading) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[2]
+	mi := &file_pdpb_access_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -552,7 +615,7 @@ func (x *Spreading) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spreading.ProtoReflect.Descriptor instead.
 func (*Spreading) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{2}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Spreading) GetStage() SpreadStage {
@@ -605,7 +668,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_pdpb_access_proto_msgTypes[3]
+	mi := &file_pdpb_access_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -617,7 +680,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[3]
+	mi := &file_pdpb_access_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -630,7 +693,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{3}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *User) GetName() string {
@@ -722,7 +785,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_pdpb_access_proto_msgTypes[4]
+	mi := &file_pdpb_access_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -734,7 +797,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[4]
+	mi := &file_pdpb_access_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -747,7 +810,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{4}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Secret) GetId() string {
@@ -802,7 +865,7 @@ type AccessRole struct {
 
 func (x *AccessRole) Reset() {
 	*x = AccessRole{}
-	mi := &file_pdpb_access_proto_msgTypes[5]
+	mi := &file_pdpb_access_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +877,7 @@ func (x *AccessRole) String() string {
 func (*AccessRole) ProtoMessage() {}
 
 func (x *AccessRole) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[5]
+	mi := &file_pdpb_access_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +890,7 @@ func (x *AccessRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRole.ProtoReflect.Descriptor instead.
 func (*AccessRole) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{5}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AccessRole) GetName() string {
@@ -862,7 +925,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_pdpb_access_proto_msgTypes[6]
+	mi := &file_pdpb_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -874,7 +937,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[6]
+	mi := &file_pdpb_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -887,7 +950,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{6}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Grant) GetPrefix() []byte {
@@ -950,7 +1013,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_pdpb_access_proto_msgTypes[7]
+	mi := &file_pdpb_access_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1025,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[7]
+	mi := &file_pdpb_access_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1038,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{7}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Quota) GetRequestsPerSecond() uint64 {
@@ -1028,7 +1091,7 @@ type GetAccessRequest struct {
 
 func (x *GetAccessRequest) Reset() {
 	*x = GetAccessRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[8]
+	mi := &file_pdpb_access_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1040,7 +1103,7 @@ func (x *GetAccessRequest) String() string {
 func (*GetAccessRequest) ProtoMessage() {}
 
 func (x *GetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[8]
+	mi := &file_pdpb_access_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1053,7 +1116,7 @@ func (x *GetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessRequest.ProtoReflect.Descriptor instead.
 func (*GetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{8}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{9}
 }
 
 type GetAccessResponse struct {
@@ -1072,7 +1135,7 @@ type GetAccessResponse struct {
 
 func (x *GetAccessResponse) Reset() {
 	*x = GetAccessResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[9]
+	mi := &file_pdpb_access_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1147,7 @@ func (x *GetAccessResponse) String() string {
 func (*GetAccessResponse) ProtoMessage() {}
 
 func (x *GetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[9]
+	mi := &file_pdpb_access_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1160,7 @@ func (x *GetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessResponse.ProtoReflect.Descriptor instead.
 func (*GetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{9}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetAccessResponse) GetPolicy() *AccessPolicy {
@@ -1159,7 +1222,7 @@ type ExportAccessRequest struct {
 
 func (x *ExportAccessRequest) Reset() {
 	*x = ExportAccessRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[10]
+	mi := &file_pdpb_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1171,7 +1234,7 @@ func (x *ExportAccessRequest) String() string {
 func (*ExportAccessRequest) ProtoMessage() {}
 
 func (x *ExportAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[10]
+	mi := &file_pdpb_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1184,7 +1247,7 @@ func (x *ExportAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAccessRequest.ProtoReflect.Descriptor instead.
 func (*ExportAccessRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{10}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExportAccessRequest) GetKnowsNamespaces() bool {
@@ -1204,7 +1267,7 @@ type ExportAccessResponse struct {
 
 func (x *ExportAccessResponse) Reset() {
 	*x = ExportAccessResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[11]
+	mi := &file_pdpb_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1279,7 @@ func (x *ExportAccessResponse) String() string {
 func (*ExportAccessResponse) ProtoMessage() {}
 
 func (x *ExportAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[11]
+	mi := &file_pdpb_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1292,7 @@ func (x *ExportAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAccessResponse.ProtoReflect.Descriptor instead.
 func (*ExportAccessResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{11}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExportAccessResponse) GetPolicy() *AccessPolicy {
@@ -1258,7 +1321,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[12]
+	mi := &file_pdpb_access_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1270,7 +1333,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[12]
+	mi := &file_pdpb_access_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1283,7 +1346,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{12}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetAccessRequest) GetPolicy() *AccessPolicy {
@@ -1342,7 +1405,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[13]
+	mi := &file_pdpb_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1417,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[13]
+	mi := &file_pdpb_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1430,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{13}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetAccessResponse) GetConflict() bool {
@@ -1409,7 +1472,7 @@ type UnconfirmedRouter struct {
 
 func (x *UnconfirmedRouter) Reset() {
 	*x = UnconfirmedRouter{}
-	mi := &file_pdpb_access_proto_msgTypes[14]
+	mi := &file_pdpb_access_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1421,7 +1484,7 @@ func (x *UnconfirmedRouter) String() string {
 func (*UnconfirmedRouter) ProtoMessage() {}
 
 func (x *UnconfirmedRouter) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[14]
+	mi := &file_pdpb_access_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1434,7 +1497,7 @@ func (x *UnconfirmedRouter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnconfirmedRouter.ProtoReflect.Descriptor instead.
 func (*UnconfirmedRouter) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UnconfirmedRouter) GetAddr() string {
@@ -1459,7 +1522,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[15]
+	mi := &file_pdpb_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1534,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[15]
+	mi := &file_pdpb_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,7 +1547,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{15}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{16}
 }
 
 type WhoAmIResponse struct {
@@ -1498,7 +1561,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[16]
+	mi := &file_pdpb_access_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1573,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[16]
+	mi := &file_pdpb_access_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1586,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{16}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WhoAmIResponse) GetEnabled() bool {
@@ -1549,7 +1612,7 @@ type SetPasswordRequest struct {
 
 func (x *SetPasswordRequest) Reset() {
 	*x = SetPasswordRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[17]
+	mi := &file_pdpb_access_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1624,7 @@ func (x *SetPasswordRequest) String() string {
 func (*SetPasswordRequest) ProtoMessage() {}
 
 func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[17]
+	mi := &file_pdpb_access_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1637,7 @@ func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordRequest.ProtoReflect.Descriptor instead.
 func (*SetPasswordRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{17}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetPasswordRequest) GetPassword() *Secret {
@@ -1593,7 +1656,7 @@ type SetPasswordResponse struct {
 
 func (x *SetPasswordResponse) Reset() {
 	*x = SetPasswordResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[18]
+	mi := &file_pdpb_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1668,7 @@ func (x *SetPasswordResponse) String() string {
 func (*SetPasswordResponse) ProtoMessage() {}
 
 func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[18]
+	mi := &file_pdpb_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1681,7 @@ func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordResponse.ProtoReflect.Descriptor instead.
 func (*SetPasswordResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{18}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetPasswordResponse) GetUnconfirmed() []*UnconfirmedRouter {
@@ -1636,7 +1699,7 @@ type ListNamespacesRequest struct {
 
 func (x *ListNamespacesRequest) Reset() {
 	*x = ListNamespacesRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[19]
+	mi := &file_pdpb_access_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1711,7 @@ func (x *ListNamespacesRequest) String() string {
 func (*ListNamespacesRequest) ProtoMessage() {}
 
 func (x *ListNamespacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[19]
+	mi := &file_pdpb_access_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1724,7 @@ func (x *ListNamespacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamespacesRequest.ProtoReflect.Descriptor instead.
 func (*ListNamespacesRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{19}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{20}
 }
 
 type ListNamespacesResponse struct {
@@ -1679,7 +1742,7 @@ type ListNamespacesResponse struct {
 
 func (x *ListNamespacesResponse) Reset() {
 	*x = ListNamespacesResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[20]
+	mi := &file_pdpb_access_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1754,7 @@ func (x *ListNamespacesResponse) String() string {
 func (*ListNamespacesResponse) ProtoMessage() {}
 
 func (x *ListNamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[20]
+	mi := &file_pdpb_access_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1767,7 @@ func (x *ListNamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamespacesResponse.ProtoReflect.Descriptor instead.
 func (*ListNamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{20}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListNamespacesResponse) GetNamespaces() []*NamespaceStatus {
@@ -1755,7 +1818,7 @@ type NamespaceStatus struct {
 
 func (x *NamespaceStatus) Reset() {
 	*x = NamespaceStatus{}
-	mi := &file_pdpb_access_proto_msgTypes[21]
+	mi := &file_pdpb_access_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1830,7 @@ func (x *NamespaceStatus) String() string {
 func (*NamespaceStatus) ProtoMessage() {}
 
 func (x *NamespaceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[21]
+	mi := &file_pdpb_access_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1843,7 @@ func (x *NamespaceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceStatus.ProtoReflect.Descriptor instead.
 func (*NamespaceStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{21}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NamespaceStatus) GetNamespace() *Namespace {
@@ -1874,7 +1937,7 @@ type NamespaceUsage struct {
 
 func (x *NamespaceUsage) Reset() {
 	*x = NamespaceUsage{}
-	mi := &file_pdpb_access_proto_msgTypes[22]
+	mi := &file_pdpb_access_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +1949,7 @@ func (x *NamespaceUsage) String() string {
 func (*NamespaceUsage) ProtoMessage() {}
 
 func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[22]
+	mi := &file_pdpb_access_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +1962,7 @@ func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUsage.ProtoReflect.Descriptor instead.
 func (*NamespaceUsage) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{22}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NamespaceUsage) GetId() uint64 {
@@ -2049,7 +2112,7 @@ type EtcdState struct {
 
 func (x *EtcdState) Reset() {
 	*x = EtcdState{}
-	mi := &file_pdpb_access_proto_msgTypes[23]
+	mi := &file_pdpb_access_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2061,7 +2124,7 @@ func (x *EtcdState) String() string {
 func (*EtcdState) ProtoMessage() {}
 
 func (x *EtcdState) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[23]
+	mi := &file_pdpb_access_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2074,7 +2137,7 @@ func (x *EtcdState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EtcdState.ProtoReflect.Descriptor instead.
 func (*EtcdState) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EtcdState) GetReadMsAgo() uint64 {
@@ -2150,7 +2213,7 @@ type LimitExcess struct {
 
 func (x *LimitExcess) Reset() {
 	*x = LimitExcess{}
-	mi := &file_pdpb_access_proto_msgTypes[24]
+	mi := &file_pdpb_access_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2225,7 @@ func (x *LimitExcess) String() string {
 func (*LimitExcess) ProtoMessage() {}
 
 func (x *LimitExcess) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[24]
+	mi := &file_pdpb_access_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2238,7 @@ func (x *LimitExcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitExcess.ProtoReflect.Descriptor instead.
 func (*LimitExcess) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LimitExcess) GetCommand() string {
@@ -2233,7 +2296,7 @@ type RangeUse struct {
 
 func (x *RangeUse) Reset() {
 	*x = RangeUse{}
-	mi := &file_pdpb_access_proto_msgTypes[25]
+	mi := &file_pdpb_access_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2308,7 @@ func (x *RangeUse) String() string {
 func (*RangeUse) ProtoMessage() {}
 
 func (x *RangeUse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[25]
+	mi := &file_pdpb_access_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2321,7 @@ func (x *RangeUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeUse.ProtoReflect.Descriptor instead.
 func (*RangeUse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RangeUse) GetKind() string {
@@ -2286,7 +2349,7 @@ var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\xb2\x05\n" +
+	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\xea\x05\n" +
 	"\fAccessPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12)\n" +
@@ -2307,9 +2370,13 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x1f \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durability\x12(\n" +
-	"\rmajority_sync\x18: \x01(\bH\x01R\fmajoritySync\x88\x01\x01B\x12\n" +
+	"\rmajority_sync\x18: \x01(\bH\x01R\fmajoritySync\x88\x01\x01\x126\n" +
+	"\tadditions\x18; \x01(\v2\x18.miruvor.pd.v1.AdditionsR\tadditionsB\x12\n" +
 	"\x10_keyspace_eventsB\x10\n" +
-	"\x0e_majority_sync\"\xe2\x03\n" +
+	"\x0e_majority_sync\"7\n" +
+	"\tAdditions\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x14\n" +
+	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\"\xe2\x03\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +
@@ -2500,89 +2567,91 @@ func file_pdpb_access_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_access_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_pdpb_access_proto_goTypes = []any{
 	(KeyspaceState)(0),             // 0: miruvor.pd.v1.KeyspaceState
 	(SpreadStage)(0),               // 1: miruvor.pd.v1.SpreadStage
 	(Eviction)(0),                  // 2: miruvor.pd.v1.Eviction
 	(*AccessPolicy)(nil),           // 3: miruvor.pd.v1.AccessPolicy
-	(*Namespace)(nil),              // 4: miruvor.pd.v1.Namespace
-	(*Spreading)(nil),              // 5: miruvor.pd.v1.Spreading
-	(*User)(nil),                   // 6: miruvor.pd.v1.User
-	(*Secret)(nil),                 // 7: miruvor.pd.v1.Secret
-	(*AccessRole)(nil),             // 8: miruvor.pd.v1.AccessRole
-	(*Grant)(nil),                  // 9: miruvor.pd.v1.Grant
-	(*Quota)(nil),                  // 10: miruvor.pd.v1.Quota
-	(*GetAccessRequest)(nil),       // 11: miruvor.pd.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),      // 12: miruvor.pd.v1.GetAccessResponse
-	(*ExportAccessRequest)(nil),    // 13: miruvor.pd.v1.ExportAccessRequest
-	(*ExportAccessResponse)(nil),   // 14: miruvor.pd.v1.ExportAccessResponse
-	(*SetAccessRequest)(nil),       // 15: miruvor.pd.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),      // 16: miruvor.pd.v1.SetAccessResponse
-	(*UnconfirmedRouter)(nil),      // 17: miruvor.pd.v1.UnconfirmedRouter
-	(*WhoAmIRequest)(nil),          // 18: miruvor.pd.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),         // 19: miruvor.pd.v1.WhoAmIResponse
-	(*SetPasswordRequest)(nil),     // 20: miruvor.pd.v1.SetPasswordRequest
-	(*SetPasswordResponse)(nil),    // 21: miruvor.pd.v1.SetPasswordResponse
-	(*ListNamespacesRequest)(nil),  // 22: miruvor.pd.v1.ListNamespacesRequest
-	(*ListNamespacesResponse)(nil), // 23: miruvor.pd.v1.ListNamespacesResponse
-	(*NamespaceStatus)(nil),        // 24: miruvor.pd.v1.NamespaceStatus
-	(*NamespaceUsage)(nil),         // 25: miruvor.pd.v1.NamespaceUsage
-	(*EtcdState)(nil),              // 26: miruvor.pd.v1.EtcdState
-	(*LimitExcess)(nil),            // 27: miruvor.pd.v1.LimitExcess
-	(*RangeUse)(nil),               // 28: miruvor.pd.v1.RangeUse
-	(*metapb.Durability)(nil),      // 29: miruvor.meta.v1.Durability
-	(*metapb.HashRange)(nil),       // 30: miruvor.meta.v1.HashRange
-	(*metapb.SpreadProgress)(nil),  // 31: miruvor.meta.v1.SpreadProgress
+	(*Additions)(nil),              // 4: miruvor.pd.v1.Additions
+	(*Namespace)(nil),              // 5: miruvor.pd.v1.Namespace
+	(*Spreading)(nil),              // 6: miruvor.pd.v1.Spreading
+	(*User)(nil),                   // 7: miruvor.pd.v1.User
+	(*Secret)(nil),                 // 8: miruvor.pd.v1.Secret
+	(*AccessRole)(nil),             // 9: miruvor.pd.v1.AccessRole
+	(*Grant)(nil),                  // 10: miruvor.pd.v1.Grant
+	(*Quota)(nil),                  // 11: miruvor.pd.v1.Quota
+	(*GetAccessRequest)(nil),       // 12: miruvor.pd.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),      // 13: miruvor.pd.v1.GetAccessResponse
+	(*ExportAccessRequest)(nil),    // 14: miruvor.pd.v1.ExportAccessRequest
+	(*ExportAccessResponse)(nil),   // 15: miruvor.pd.v1.ExportAccessResponse
+	(*SetAccessRequest)(nil),       // 16: miruvor.pd.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),      // 17: miruvor.pd.v1.SetAccessResponse
+	(*UnconfirmedRouter)(nil),      // 18: miruvor.pd.v1.UnconfirmedRouter
+	(*WhoAmIRequest)(nil),          // 19: miruvor.pd.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),         // 20: miruvor.pd.v1.WhoAmIResponse
+	(*SetPasswordRequest)(nil),     // 21: miruvor.pd.v1.SetPasswordRequest
+	(*SetPasswordResponse)(nil),    // 22: miruvor.pd.v1.SetPasswordResponse
+	(*ListNamespacesRequest)(nil),  // 23: miruvor.pd.v1.ListNamespacesRequest
+	(*ListNamespacesResponse)(nil), // 24: miruvor.pd.v1.ListNamespacesResponse
+	(*NamespaceStatus)(nil),        // 25: miruvor.pd.v1.NamespaceStatus
+	(*NamespaceUsage)(nil),         // 26: miruvor.pd.v1.NamespaceUsage
+	(*EtcdState)(nil),              // 27: miruvor.pd.v1.EtcdState
+	(*LimitExcess)(nil),            // 28: miruvor.pd.v1.LimitExcess
+	(*RangeUse)(nil),               // 29: miruvor.pd.v1.RangeUse
+	(*metapb.Durability)(nil),      // 30: miruvor.meta.v1.Durability
+	(*metapb.HashRange)(nil),       // 31: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),  // 32: miruvor.meta.v1.SpreadProgress
 }
 var file_pdpb_access_proto_depIdxs = []int32{
-	6,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
-	8,  // 1: miruvor.pd.v1.AccessPolicy.roles:type_name -> miruvor.pd.v1.AccessRole
-	10, // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
-	4,  // 3: miruvor.pd.v1.AccessPolicy.namespaces:type_name -> miruvor.pd.v1.Namespace
+	7,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
+	9,  // 1: miruvor.pd.v1.AccessPolicy.roles:type_name -> miruvor.pd.v1.AccessRole
+	11, // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
+	5,  // 3: miruvor.pd.v1.AccessPolicy.namespaces:type_name -> miruvor.pd.v1.Namespace
 	0,  // 4: miruvor.pd.v1.AccessPolicy.keyspaces:type_name -> miruvor.pd.v1.KeyspaceState
-	29, // 5: miruvor.pd.v1.AccessPolicy.durability:type_name -> miruvor.meta.v1.Durability
-	10, // 6: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
-	5,  // 7: miruvor.pd.v1.Namespace.spreading:type_name -> miruvor.pd.v1.Spreading
-	1,  // 8: miruvor.pd.v1.Spreading.stage:type_name -> miruvor.pd.v1.SpreadStage
-	7,  // 9: miruvor.pd.v1.User.passwords:type_name -> miruvor.pd.v1.Secret
-	7,  // 10: miruvor.pd.v1.User.tokens:type_name -> miruvor.pd.v1.Secret
-	9,  // 11: miruvor.pd.v1.User.grants:type_name -> miruvor.pd.v1.Grant
-	10, // 12: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
-	9,  // 13: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
-	2,  // 14: miruvor.pd.v1.Quota.eviction:type_name -> miruvor.pd.v1.Eviction
-	3,  // 15: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	3,  // 16: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	3,  // 17: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	17, // 18: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	6,  // 19: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
-	7,  // 20: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
-	17, // 21: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	24, // 22: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
-	4,  // 23: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
-	25, // 24: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
-	30, // 25: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
-	31, // 26: miruvor.pd.v1.NamespaceUsage.spread_progress:type_name -> miruvor.meta.v1.SpreadProgress
-	27, // 27: miruvor.pd.v1.NamespaceUsage.spread_excesses:type_name -> miruvor.pd.v1.LimitExcess
-	28, // 28: miruvor.pd.v1.NamespaceUsage.spread_range_uses:type_name -> miruvor.pd.v1.RangeUse
-	26, // 29: miruvor.pd.v1.NamespaceUsage.etcd:type_name -> miruvor.pd.v1.EtcdState
-	11, // 30: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
-	13, // 31: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
-	15, // 32: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
-	18, // 33: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
-	20, // 34: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
-	22, // 35: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
-	12, // 36: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
-	14, // 37: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
-	16, // 38: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
-	19, // 39: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
-	21, // 40: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
-	23, // 41: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
-	36, // [36:42] is the sub-list for method output_type
-	30, // [30:36] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	30, // 5: miruvor.pd.v1.AccessPolicy.durability:type_name -> miruvor.meta.v1.Durability
+	4,  // 6: miruvor.pd.v1.AccessPolicy.additions:type_name -> miruvor.pd.v1.Additions
+	11, // 7: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
+	6,  // 8: miruvor.pd.v1.Namespace.spreading:type_name -> miruvor.pd.v1.Spreading
+	1,  // 9: miruvor.pd.v1.Spreading.stage:type_name -> miruvor.pd.v1.SpreadStage
+	8,  // 10: miruvor.pd.v1.User.passwords:type_name -> miruvor.pd.v1.Secret
+	8,  // 11: miruvor.pd.v1.User.tokens:type_name -> miruvor.pd.v1.Secret
+	10, // 12: miruvor.pd.v1.User.grants:type_name -> miruvor.pd.v1.Grant
+	11, // 13: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
+	10, // 14: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
+	2,  // 15: miruvor.pd.v1.Quota.eviction:type_name -> miruvor.pd.v1.Eviction
+	3,  // 16: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	3,  // 17: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	3,  // 18: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	18, // 19: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	7,  // 20: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
+	8,  // 21: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
+	18, // 22: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	25, // 23: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
+	5,  // 24: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
+	26, // 25: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
+	31, // 26: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
+	32, // 27: miruvor.pd.v1.NamespaceUsage.spread_progress:type_name -> miruvor.meta.v1.SpreadProgress
+	28, // 28: miruvor.pd.v1.NamespaceUsage.spread_excesses:type_name -> miruvor.pd.v1.LimitExcess
+	29, // 29: miruvor.pd.v1.NamespaceUsage.spread_range_uses:type_name -> miruvor.pd.v1.RangeUse
+	27, // 30: miruvor.pd.v1.NamespaceUsage.etcd:type_name -> miruvor.pd.v1.EtcdState
+	12, // 31: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
+	14, // 32: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
+	16, // 33: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
+	19, // 34: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
+	21, // 35: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
+	23, // 36: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
+	13, // 37: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
+	15, // 38: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
+	17, // 39: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
+	20, // 40: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
+	22, // 41: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
+	24, // 42: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
+	37, // [37:43] is the sub-list for method output_type
+	31, // [31:37] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_access_proto_init() }
@@ -2591,15 +2660,15 @@ func file_pdpb_access_proto_init() {
 		return
 	}
 	file_pdpb_access_proto_msgTypes[0].OneofWrappers = []any{}
-	file_pdpb_access_proto_msgTypes[1].OneofWrappers = []any{}
-	file_pdpb_access_proto_msgTypes[20].OneofWrappers = []any{}
+	file_pdpb_access_proto_msgTypes[2].OneofWrappers = []any{}
+	file_pdpb_access_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_access_proto_rawDesc), len(file_pdpb_access_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -2868,6 +2868,8 @@ type Orders struct {
 	Copy *RecordsCopy `protobuf:"bytes,51,opt,name=copy,proto3" json:"copy,omitempty"`
 	// The revision of the access policy. The store evicts no key for a router that has an earlier one.
 	AccessRevision uint64 `protobuf:"varint,45,opt,name=access_revision,json=accessRevision,proto3" json:"access_revision,omitempty"`
+	// How many revisions up to that one were mere additions.
+	AccessAdditions uint64 `protobuf:"varint,46,opt,name=access_additions,json=accessAdditions,proto3" json:"access_additions,omitempty"`
 	// Unlike instructions, these are not repeated.
 	KeptCalls     []*KeptCall `protobuf:"bytes,63,rep,name=kept_calls,json=keptCalls,proto3" json:"kept_calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2977,6 +2979,13 @@ func (x *Orders) GetCopy() *RecordsCopy {
 func (x *Orders) GetAccessRevision() uint64 {
 	if x != nil {
 		return x.AccessRevision
+	}
+	return 0
+}
+
+func (x *Orders) GetAccessAdditions() uint64 {
+	if x != nil {
+		return x.AccessAdditions
 	}
 	return 0
 }
@@ -6727,7 +6736,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x0estores_version\x18\x05 \x01(\x04R\rstoresVersion\x12\x1c\n" +
 	"\tdiscarded\x18\x06 \x03(\x04R\tdiscarded\x12.\n" +
 	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x123\n" +
-	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\x88\x04\n" +
+	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\xb3\x04\n" +
 	"\x06Orders\x12,\n" +
 	"\x06orders\x18\x01 \x03(\v2\x14.miruvor.pd.v1.OrderR\x06orders\x12%\n" +
 	"\x0estores_version\x18\x02 \x01(\x04R\rstoresVersion\x12.\n" +
@@ -6743,7 +6752,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"durability\x18  \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\n" +
 	"durability\x12.\n" +
 	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x12'\n" +
-	"\x0faccess_revision\x18- \x01(\x04R\x0eaccessRevision\x126\n" +
+	"\x0faccess_revision\x18- \x01(\x04R\x0eaccessRevision\x12)\n" +
+	"\x10access_additions\x18. \x01(\x04R\x0faccessAdditions\x126\n" +
 	"\n" +
 	"kept_calls\x18? \x03(\v2\x17.miruvor.pd.v1.KeptCallR\tkeptCalls\"\xb3\a\n" +
 	"\x05Order\x12,\n" +
