@@ -67,7 +67,7 @@ func (a *announcer) announce(list *kvpb.Response) {
 // announcePolicy tells the routers the revision of the access policy, unless that is zero. Each stream gets policyNotices
 // notices of a revision, at most one in each second. Call it only for a response of the placement driver, because
 // routers count each notice as a second in which a driver has served routers (L18).
-func (a *announcer) announcePolicy(revision uint64, now time.Time) {
+func (a *announcer) announcePolicy(revision, additions uint64, now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if revision == 0 || now.Unix() == a.noticeSecond {
@@ -77,13 +77,13 @@ func (a *announcer) announcePolicy(revision uint64, now time.Time) {
 		if revision != a.revision {
 			stream.notices = 0
 		}
-		if stream.notices < policyNotices && stream.Notify(policyNotice(revision)) {
+		if stream.notices < policyNotices && stream.Notify(policyNotice(revision, additions)) {
 			stream.notices++
 		}
 	}
 	a.revision, a.noticeSecond = revision, now.Unix()
 }
 
-func policyNotice(revision uint64) *kvpb.Response {
-	return &kvpb.Response{Answer: &kvpb.Response_PolicyNotice{PolicyNotice: &kvpb.PolicyNotice{Revision: revision}}}
+func policyNotice(revision, additions uint64) *kvpb.Response {
+	return &kvpb.Response{Answer: &kvpb.Response_PolicyNotice{PolicyNotice: &kvpb.PolicyNotice{Revision: revision, Additions: additions}}}
 }

@@ -73,10 +73,10 @@ func TestEveryRouterHearsTheRevisionOfThePolicy(t *testing.T) {
 			defer openStream(t, n, func(notice *kvpb.Response) { notices <- notice }).Close()
 		}
 		awaitStreams(t, &n.announcer, 2)
-		n.announcer.announcePolicy(0, time.Now()) // a response without a revision
-		n.announcer.announcePolicy(7, time.Now())
+		n.announcer.announcePolicy(0, 0, time.Now()) // a response without a revision
+		n.announcer.announcePolicy(7, 2, time.Now())
 		for range 2 {
-			if got := <-notices; got.GetPolicyNotice().GetRevision() != 7 {
+			if got := <-notices; got.GetPolicyNotice().GetRevision() != 7 || got.GetPolicyNotice().GetAdditions() != 2 {
 				t.Errorf("a router got %v", got)
 			}
 		}
@@ -91,7 +91,7 @@ func TestNoticesComeOnceASecondAndOnlyAfterAChange(t *testing.T) {
 		t.Helper()
 		first.lists, second.lists = 0, 0
 		for range 50 * seconds {
-			a.announcePolicy(revision, now)
+			a.announcePolicy(revision, 0, now)
 			now = now.Add(20 * time.Millisecond)
 		}
 		if first.lists != wantFirst || second.lists != wantSecond {

@@ -133,7 +133,7 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 		r.node.store.AllowTimeReset()
 	}
 	r.node.store.EvictionFence.SetRevision(revisionIn(o))
-	r.node.announcer.announcePolicy(o.AccessRevision, time.Now())
+	r.node.announcer.announcePolicy(o.AccessRevision, o.AccessAdditions, time.Now())
 	if len(o.Stores) > 0 && o.StoresVersion != r.stores {
 		r.stores = o.StoresVersion
 		r.node.saveAddresses(o.StoresVersion, o.Stores)

@@ -48,7 +48,7 @@ func (a *accessService) ExportAccess(ctx context.Context, req *pdpb.ExportAccess
 	if len(policy.Namespaces) > 0 && !req.KnowsNamespaces {
 		return nil, a.service.statusOf(t, meta.Refuse("this cluster has namespaces, and a copy of its users without them would widen their rights: upgrade miructl"))
 	}
-	policy.Revision, policy.Nonces, policy.WatchKey = 0, nil, nil
+	policy.Revision, policy.Nonces, policy.WatchKey, policy.Additions = 0, nil, nil, nil
 	// Keyspaces says whether this cluster has reserved the key prefixes of namespaces. Leave it out, because it does
 	// not apply to a cluster that imports the policy.
 	policy.Keyspaces = pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
@@ -185,6 +185,9 @@ func (s *Server) storeAccess(t *term, change accessChange) error {
 
 // writeAccess stores the access policy in etcd, and publishes it. The caller must hold t.registry.
 func (t *term) writeAccess(next *pdpb.AccessPolicy) error {
+	if current := t.policy.Load().Record(); next.Revision != current.Revision {
+		access.CountAdditions(current, next)
+	}
 	if err := t.metaTerm.WriteAccess(t.ctx, next); err != nil {
 		if !errors.As(err, new(meta.Refusal)) {
 			// The outcome of the write is unknown. End this leadership term, so that the next term reads the stored

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -133,7 +134,8 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 		// reveal that the store has newer records than etcd. The driver's policy would then be outdated, and the
 		// store must not rely on it. Nor may the store announce a revision that routers cannot get yet (L18).
 		if (reported || sentRevision > 0) && h.servesRouters() {
-			resp.AccessRevision = h.policy.Load().Record().Revision
+			policy := h.policy.Load().Record()
+			resp.AccessRevision, resp.AccessAdditions = policy.Revision, access.TrailingAdditions(policy)
 		}
 		if !reported && len(resp.Orders)+len(resp.KeptCalls) == 0 && len(resp.Stores) == 0 && resp.Copy.Version == 0 && resp.AccessRevision == sentRevision {
 			continue

@@ -73,7 +73,7 @@ func (r *Router) newNoticeHandler() func(*kvpb.Response) {
 	witness := r.guard.NewWitness()
 	return func(notice *kvpb.Response) {
 		if policy := notice.GetPolicyNotice(); policy != nil {
-			witness.Notice(policy.Revision)
+			witness.Notice(policy.Revision, policy.Additions)
 			return
 		}
 		r.dispatcher.Adopt(notice)

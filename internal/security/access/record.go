@@ -21,7 +21,7 @@ func Find[T interface{ GetName() string }](list []T, name string) (found T) {
 // Redact returns a copy of an access policy without its secrets, such as the hashes and salts of passwords.
 func Redact(record *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 	record = proto.CloneOf(record)
-	record.Nonces, record.WatchKey = nil, nil
+	record.Nonces, record.WatchKey, record.Additions = nil, nil, nil
 	for _, u := range record.Users {
 		for _, s := range slices.Concat(u.Passwords, u.Tokens) {
 			s.Hash, s.Salt, s.Iterations = nil, nil, 0

@@ -17,10 +17,12 @@ func TenantCertificateName(user string) string {
 	return fmt.Sprintf("%.55s+%s", user, strings.ToLower(rand.Text()[:8]))
 }
 
+func isTenantCertificateName(name string) bool { return strings.Contains(name, "+") }
+
 // CheckTenantCertificate refuses a certificate with such a name that belongs to no user. Its client must not be served as
 // anonymous, because it would then use another etcd. The certificate may be nil.
 func (p *Policy) CheckTenantCertificate(cert *x509.Certificate) error {
-	if cert == nil || !strings.Contains(cert.Subject.CommonName, "+") || p.Certificate(cert).User != "" {
+	if cert == nil || !isTenantCertificateName(cert.Subject.CommonName) || p.Certificate(cert).User != "" {
 		return nil
 	}
 	return fmt.Errorf("the certificate %.64q %w", cert.Subject.CommonName, ErrRevokedCertificate)

@@ -80,6 +80,9 @@ func TestEndToEndACutOffRouterStopsAcceptingARevokedToken(t *testing.T) {
 	moveDriver(second)
 	c.expect("cluster status --token-file @kept", 0, "running")
 	awaitRead(revoked, "200")
+	// An addition turns away only those who use it.
+	awaitRead(c.save("added", "token create admin added --token-file @kept"), "503")
+	awaitRead(kept, "200")
 	c.expect("token revoke admin revoked --token-file @kept", 0, "has not confirmed")
 	awaitRead(revoked, "503")
 	expectText(t, fmt.Sprint(c.router.ready()), "has missed a change")

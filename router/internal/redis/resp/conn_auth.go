@@ -69,7 +69,7 @@ func (c *conn) limitCommands() {
 	c.reader.OverLimit = wire.ErrCommandTooLarge
 	switch err := c.caller.Err(); {
 	case err == nil:
-	case c.server.config.Guard.Policy() == nil, c.server.config.Guard.Suspension() != nil:
+	case c.server.config.Guard.Policy() == nil, c.server.config.Guard.Suspension() != nil, errors.Is(err, guard.ErrBehind):
 		c.reader.Limit = budget.FreeBytes
 		c.reader.OverLimit = fmt.Errorf("LOADING %w", err)
 	case errors.Is(err, access.ErrNoCredentials):
@@ -132,7 +132,8 @@ func (c *conn) admit(cmd *command, args [][]byte) error {
 //     stayed open, the next commands could succeed and run outside any transaction.
 func (c *conn) mustReconnect() bool {
 	err := c.caller.Err()
-	return errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Suspension() != nil
+	return errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || errors.Is(err, guard.ErrBehind) ||
+		c.server.config.Guard.Suspension() != nil
 }
 
 // charge counts a command towards the user's rate quotas, and returns the error reply or "". Once the quotas have

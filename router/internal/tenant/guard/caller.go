@@ -135,7 +135,7 @@ func (c *Caller) Login(action string, credentials access.Credentials) *kvpb.Erro
 		v = c.guard.identify(s, &credentials, nil)
 	}
 	if v.err != nil {
-		c.keepFailedLogin(s.policy, credentials)
+		c.keepFailedLogin(s, credentials)
 		return c.refuseCaller(v, action, "")
 	}
 	c.setCredentials(&credentials)
@@ -166,7 +166,7 @@ func (c *Caller) setCredentials(credentials *access.Credentials) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.credentials, c.unchecked = credentials, false
-	c.view.Store(c.selection.apply(c.resolve()))
+	c.view.Store(c.selectedView())
 }
 
 // Authenticate refuses a caller that has no access at all, for example because its credentials are wrong or
@@ -198,7 +198,7 @@ func (c *Caller) current() *view {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	v = c.selection.apply(c.resolve())
+	v = c.selectedView()
 	c.view.Store(v)
 	if c.reportTo != nil && v.err == nil {
 		c.reportTo.Store(&v.login)
@@ -228,7 +228,7 @@ func (c *Caller) resolve() *view {
 			return c.withDefault(c.openView(s))
 		}
 		v := c.guard.identify(s, c.credentials, c.certificate)
-		if c.unchecked && !errors.Is(v.err, access.ErrBusy) {
+		if c.unchecked && !errors.Is(v.err, access.ErrBusy) && !errors.Is(v.err, ErrBehind) {
 			c.unchecked = false
 			if v.err != nil {
 				c.refuseCaller(v, "auth", "")
@@ -254,6 +254,9 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 		id = s.policy.Certificate(certificate)
 	} else {
 		id, v.err = g.authenticate(s, *credentials)
+		if errors.Is(v.err, access.ErrBadCredentials) && g.mayLack(s, credentials) {
+			v.err = ErrBehind
+		}
 		// Record only the name of an existing user. Any other name may be a password that was typed in the wrong
 		// place.
 		if s.policy.User(credentials.User) != nil {
@@ -283,7 +286,7 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 // the reason.
 func (c *Caller) refuseCaller(v *view, action, target string) *kvpb.ErrorDetail {
 	switch {
-	case errors.Is(v.err, errNoPolicy), v.state != nil && v.state.suspension != nil:
+	case errors.Is(v.err, errNoPolicy), errors.Is(v.err, ErrBehind), v.state != nil && v.state.suspension != nil:
 		return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "%v", v.err)
 	case errors.Is(v.err, ErrStranger):
 		return c.refuse(v, causeCredentials, action, target, kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%v", v.err))

@@ -39,6 +39,7 @@ type Guard struct {
 	draining  []*occupancy
 	missed    uint64 // the router is suspended while its policy has a lower revision; guarded by "replacing"
 	state     atomic.Pointer[state]
+	announced atomic.Uint64             // the revision in the latest notice of a store
 	confirmed atomic.Pointer[time.Time] // when a placement driver last sent or confirmed the policy
 	routers   atomic.Int64              // how many routers the placement driver lists
 	// exempt is set while other routers make the routine counts (see [Guard.CountsForCluster]).

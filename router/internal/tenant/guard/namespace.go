@@ -101,6 +101,9 @@ func (g *Guard) Throttles(namespace string) bool {
 func (c *Caller) withDefault(v *view) *view {
 	if c.protocol.Records != nil && c.credentials == nil {
 		if err := v.state.policy.CheckTenantCertificate(c.certificate); err != nil {
+			if c.guard.isBehind(v.state) {
+				err = ErrBehind
+			}
 			return &view{state: v.state, err: err}
 		}
 	}

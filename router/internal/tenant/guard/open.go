@@ -15,12 +15,12 @@ import (
 // credentials reaches every key.
 func (c *Caller) openView(s *state) *view {
 	mustBeValid := c.reliesOnCredentials(s.policy)
-	if len(s.policy.Record().Namespaces) == 0 && !mustBeValid {
+	if len(s.policy.Record().Namespaces) == 0 && !mustBeValid && !c.guard.mayLack(s, c.credentials) {
 		return s.open
 	}
 	v := c.guard.identify(s, c.credentials, c.certificate)
 	switch {
-	case errors.Is(v.err, access.ErrBusy):
+	case errors.Is(v.err, access.ErrBusy), errors.Is(v.err, ErrBehind):
 	case v.err != nil && mustBeValid:
 		v.err = explainOpenRefusal(s.policy, v.err)
 	case v.err != nil, !v.user.Confined():
@@ -61,8 +61,9 @@ func explainOpenRefusal(p *access.Policy, err error) error {
 
 // keepFailedLogin makes an open cluster refuse a client that has failed to log in to a namespace, until it logs in.
 // Clients such as redis-cli go on after a failed login, and would use the keys of the root.
-func (c *Caller) keepFailedLogin(p *access.Policy, credentials access.Credentials) {
-	if p != nil && !p.Enabled() && p.MayBelongToNamespace(credentials) && c.current().user == nil {
+func (c *Caller) keepFailedLogin(s *state, credentials access.Credentials) {
+	p := s.policy
+	if p != nil && !p.Enabled() && (p.MayBelongToNamespace(credentials) || c.guard.mayLack(s, &credentials)) && c.current().user == nil {
 		c.setCredentials(&credentials)
 	}
 }

@@ -108,6 +108,15 @@ func (c *Caller) Keyspace(ctx context.Context, action string) (*plainkeys.Keyspa
 	return v.keys, nil
 }
 
+// selectedView returns what the client may do in the namespace that it has selected. The lock c.mu must be held.
+func (c *Caller) selectedView() *view {
+	v := c.resolve()
+	if s := c.selection; s != nil && s.Namespace != "" && v.err == nil && c.guard.isBehind(v.state) && v.state.policy.Namespace(s.Namespace) == nil {
+		return &view{state: v.state, err: ErrBehind}
+	}
+	return c.selection.apply(v)
+}
+
 // apply takes a client's permissions, and returns a copy that also has the selected namespace and database. If s is
 // nil, it returns v unchanged. The lock Caller.mu must be held.
 func (s *selection) apply(v *view) *view {

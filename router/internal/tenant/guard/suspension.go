@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -13,13 +14,17 @@ import (
 // NOT_READY, so that they move to another router. The next message of a placement driver ends that, unless the
 // router still lacks a revision for which it was suspended (L18).
 //
-// The silence of the drivers is no reason, unless the administrator has set a limit with --max-access-age. They may be
+// Mere additions, such as a new tenant, are no reason. A router that lacks them refuses only the credentials and
+// namespaces that it does not know, and also with NOT_READY.
+//
+// Neither is the silence of the drivers, unless the administrator has set a limit with --max-access-age. They may be
 // down for all routers, and no user can be revoked meanwhile.
 
 var (
 	errOutdated = errors.New("no placement driver has confirmed this router's users within --max-access-age: " +
 		"use another router, and see miructl cluster health")
-	errBehind = errors.New("this router has missed a change of users, quotas or namespaces, because it does not reach the placement driver that " +
+	// ErrBehind says that the stores know of a later policy than this router does.
+	ErrBehind = errors.New("this router has missed a change of users, quotas or namespaces, because it does not reach the placement driver that " +
 		"the stores follow: use another router, and see miructl cluster health")
 	// ErrUsersWithheld says why a router that the placement driver does not trust accepts no credentials.
 	ErrUsersWithheld = errors.New("this router cannot check credentials, because the placement driver does not trust it with the users: " +
@@ -56,10 +61,12 @@ type lag struct {
 // NewWitness returns the witness for a new stream.
 func (g *Guard) NewWitness() *Witness { return &Witness{guard: g} }
 
-// Notice takes the revision of the access policy that the store has just heard from the placement driver. It suspends
-// the router once it has lacked a revision for maxNotices notices.
-func (w *Witness) Notice(revision uint64) {
-	g := w.guard
+// Notice takes the revision of the access policy that the store has just heard from the placement driver. The latest
+// "additions" revisions have only added something. Notice suspends the router once it has lacked any other revision for
+// maxNotices notices.
+func (w *Witness) Notice(announced, additions uint64) {
+	g, revision := w.guard, announced-min(additions, announced)
+	g.announced.Store(announced)
 	g.replacing.Lock()
 	defer g.replacing.Unlock()
 	g.missed = min(g.missed, revision) // the revision falls if the whole cluster returns to older copies
@@ -74,12 +81,20 @@ func (w *Witness) Notice(revision uint64) {
 	if w.oldest.notices >= maxNotices && lacks(g.Policy(), w.oldest.revision) {
 		g.missed = max(g.missed, w.oldest.revision)
 		if g.Suspension() == nil {
-			g.suspend(errBehind)
+			g.suspend(ErrBehind)
 		}
 	}
 }
 
 func lacks(p *access.Policy, revision uint64) bool { return p != nil && p.Record().Revision < revision }
+
+// mayLack reports whether credentials that s does not know could be among the additions that the router has missed. The
+// default user is never such an addition.
+func (g *Guard) mayLack(s *state, c *access.Credentials) bool {
+	return c != nil && g.isBehind(s) && (access.IsToken(c.Secret) || cmp.Or(c.User, access.DefaultUser) != access.DefaultUser)
+}
+
+func (g *Guard) isBehind(s *state) bool { return lacks(s.policy, g.announced.Load()) }
 
 // LimitAge suspends the router once its access policy is too old. The policy's age is the time since a placement
 // driver last confirmed it. The limit applies only if authentication is on.
@@ -122,7 +137,7 @@ func (g *Guard) suspensionUnder(record *pdpb.AccessPolicy) error {
 		return ErrUsersWithheld
 	}
 	if record.Revision < g.missed {
-		return errBehind
+		return ErrBehind
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func TestAnOutdatedPolicyAdmitsNoUserUntilItIsConfirmed(t *testing.T) {
 // hear passes a witness several notices of a revision.
 func hear(w *guard.Witness, revision uint64, notices int) {
 	for range notices {
-		w.Notice(revision)
+		w.Notice(revision, 0)
 	}
 }
 
@@ -72,6 +72,39 @@ func TestARouterThatMissesAChangeIsSuspendedUntilItHasCaughtUp(t *testing.T) {
 			wantSuspension(t, c, "has missed a change")
 		}
 		g.Enforce(policyAt(9))
+		wantSuspension(t, c, "")
+	}
+}
+
+func TestARouterThatMissesOnlyAdditionsServesTheClientsThatItKnows(t *testing.T) {
+	for _, authenticates := range []bool{true, false} {
+		p := policyAt(7)
+		p.Enabled = authenticates
+		g, c := enforcing(p)
+		store := g.NewWitness()
+		for range 15 {
+			store.Notice(9, 2)
+		}
+		wantSuspension(t, c, "")
+
+		// An open cluster must not serve the new tenant in the root.
+		tenant := access.Credentials{User: "tenant", Secret: "new"}
+		for how, arrive := range map[string]func(*guard.Caller){
+			"presents credentials":  func(c *guard.Caller) { c.PresentCredentials(tenant) },
+			"selects the namespace": func(c *guard.Caller) { c.Select([]string{"tenant"}, nil, nil) },
+		} {
+			other := g.NewCallerX
+			arrive(other)
+			if d := other.Authorize("get", get("r")); d.GetReason() != kvpb.Reason_REASON_NOT_READY {
+				t.Errorf("a new tenant that %s gets %v, want NOT_READY", how, d)
+			}
+		}
+
+		for range 12 {
+			store.Notice(11, 1)
+		}
+		wantSuspension(t, c, "has missed a change")
+		g.Enforce(policyAt(10))
 		wantSuspension(t, c, "")
 	}
 }
