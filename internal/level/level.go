@@ -28,6 +28,10 @@ const (
 	EtcdCopies Level = 16
 	// DeletedEntries lets an etcd store the entries of deleted keys apart from those of existing ones.
 	DeletedEntries Level = 16
+	// DividedEtcds lets an etcd spread long work over many entries.
+	DividedEtcds Level = 16
+	// StagedCommits lets a store write a large entry in several batches, which its next start may have to undo.
+	StagedCommits Level = 16
 
 	// Oldest is the floor: the lowest level at which this build serves. It applies the entries of all lower levels, and
 	// raises a cluster to the floor before it serves anything.
