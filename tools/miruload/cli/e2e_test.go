@@ -117,7 +117,7 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 			"transactions", "--etcd=", "--callers=4", "--hot-callers=4", "--scan-keys=200", "--rounds=1", "--window=50ms",
 		}, "MGET beside writes"},
 		"scripts":  {[]string{"scripts", "--callers=2", "--duration=20ms"}, "MULTI of two writes"},
-		"fairness": {[]string{"fairness", "--only=LREM", "--elements=2000", "--clients=4", "--duration=100ms"}, "Small commands"},
+		"fairness": {[]string{"fairness", "--elements=2000", "--clients=4", "--duration=50ms"}, "etcd: watches"},
 		"collections": {[]string{
 			"collections", "--only=small,aged,large", "--callers=4", "--keys=20", "--elements=2000", "--rounds=1", "--window=20ms",
 		}, "Large collections"},

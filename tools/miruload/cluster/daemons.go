@@ -28,6 +28,8 @@ type Layout struct {
 	Namespace string
 	// Etcd makes the routers serve an empty etcd.
 	Etcd bool
+	// HTTP opens the routers' HTTP ports.
+	HTTP bool
 	// Combined, if true, puts the first router inside the first store's process. It works only if that store runs on
 	// the local machine.
 	Combined bool
@@ -286,7 +288,7 @@ func (s *starter) checkLeaders(ctx context.Context, maxGap int) error {
 
 func (s *starter) startRouters(ctx context.Context) error {
 	c := s.cluster
-	var grpc, redis, etcd []string
+	var grpc, redis, etcd, http []string
 	for n := range s.Routers {
 		router, err := s.startRouter(ctx, n)
 		if err != nil {
@@ -296,9 +298,10 @@ func (s *starter) startRouters(ctx context.Context) error {
 			return err
 		}
 		grpc, redis, etcd = append(grpc, router.GRPC), append(redis, router.Redis), append(etcd, router.Etcd)
+		http = append(http, router.HTTP)
 	}
 	c.endpoints = func(target string) []string {
-		return map[string][]string{"miruvor": grpc, "miruvor-unary": grpc, "miruvor-redis": redis, "etcd": etcd}[target]
+		return map[string][]string{"miruvor": grpc, "miruvor-unary": grpc, "miruvor-redis": redis, "miruvor-http": http, "etcd": etcd}[target]
 	}
 	return nil
 }
@@ -319,6 +322,10 @@ func (s *starter) startRouter(ctx context.Context, n int) (Router, error) {
 	if s.Etcd {
 		r.Etcd = s.planner.NewAddr()
 		d.EtcdAddr, d.EtcdNamespace = r.Etcd, etcdNamespace
+	}
+	if s.HTTP {
+		r.HTTP = s.planner.NewAddr()
+		d.HTTPAddr = r.HTTP
 	}
 	if err := s.checkUnused(ctx, r.GRPC, r.Redis); err != nil {
 		return Router{}, err

@@ -115,7 +115,7 @@ func (c *Cluster) StartMiructl(kind, binDir string, args ...string) (usage.Proce
 }
 
 // Router holds the addresses of a router.
-type Router struct{ GRPC, Redis, Etcd, Metrics string }
+type Router struct{ GRPC, Redis, HTTP, Etcd, Metrics string }
 
 // AddRouter starts another router for a cluster of Miruvor.
 func (c *Cluster) AddRouter(ctx context.Context, binDir string, flags ...string) (Router, error) {

@@ -93,7 +93,7 @@ func TestARouterThatMissesOnlyAdditionsServesTheClientsThatItKnows(t *testing.T)
 			"presents credentials":  func(c *guard.Caller) { c.PresentCredentials(tenant) },
 			"selects the namespace": func(c *guard.Caller) { c.Select([]string{"tenant"}, nil, nil) },
 		} {
-			other := g.NewCallerX
+			other := connect(g)
 			arrive(other)
 			if d := other.Authorize("get", get("r")); d.GetReason() != kvpb.Reason_REASON_NOT_READY {
 				t.Errorf("a new tenant that %s gets %v, want NOT_READY", how, d)
