@@ -279,11 +279,26 @@ func TestATenantOfAnOpenClusterSeesTheLoadButNotTheKeysOfOthers(t *testing.T) {
 		h, tenant, _ := openTenantsWith(t, false)
 		h.Put(t, "secret", "1")
 		h.Put(t, ownKey, "1")
+		h.Put(t, "{__ns:wiki__}0:page", "1")
 		load, err := loadpb.NewLoadClient(h.Conn).GetLoad(withToken(t, tenant), &loadpb.GetLoadRequest{})
 		if text := prototext.Format(load); err != nil || len(load.Shards) == 0 || !strings.Contains(text, ownKey) || strings.Contains(text, "secret") {
 			t.Errorf("the tenant sees %s, %v", text, err)
 		}
+		if len(load.Namespaces) != 1 || load.Namespaces[0].Name != "shop" {
+			t.Errorf("the tenant sees the namespaces %v", load.Namespaces)
+		}
 	})
+}
+
+func TestATenantOfAnOpenClusterSeesNoConnections(t *testing.T) {
+	h, tenant, _ := openTenantsWith(t, false)
+	h.Put(t, ownKey, "1")
+	for ctx, want := range map[context.Context]bool{t.Context(): true, withToken(t, tenant): false} {
+		load, err := loadpb.NewLoadClient(h.Conn).GetLoad(ctx, &loadpb.GetLoadRequest{})
+		if err != nil || strings.Contains(prototext.Format(load), "clients") != want {
+			t.Errorf("%v, %v", load, err)
+		}
+	}
 }
 
 func TestAFailedLoginToANamespaceDoesNotEndInTheRoot(t *testing.T) {

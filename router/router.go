@@ -274,7 +274,7 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 	r.watches = watch.NewHub(watch.Config{
 		Calls: r.calls, Guard: r.guard, Scan: r.scanner.Send, Metrics: registry, Account: r.accounts.Watches,
 		BufferBytes: r.config.watchBufferBytes(), BufferAccount: r.accounts.WatchBuffers,
-		MaxWatches: r.config.MaxWatches, RingBytes: r.config.WatchRingBytes, Timeout: min(r.config.DefaultTimeout, maxWatchTimeout),
+		MaxWatches: r.config.MaxWatches, RingBytes: r.config.WatchRingBytes, Timeout: min(r.config.DefaultTimeout, maxWatchTimeout), Sample: r.recorder.AddDelivery,
 	})
 	r.kv = kv.New(kv.Config{
 		Calls: r.calls, Scanner: r.scanner, Watches: r.watches, Guard: r.guard, Gathered: gathered, Log: r.config.Log, Metrics: registry,

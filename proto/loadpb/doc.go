@@ -1,3 +1,3 @@
 // Package loadpb is the protocol by which routers report their load and their client connections,
-// generated from load.proto. It imports no other package of this module.
+// generated from load.proto apart from traffic.go.
 package loadpb

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: loadpb/load.proto
 
-// Who causes load: shards, keys, users, slow requests and client connections.
+// Who causes load: shards, keys, prefixes, users, namespaces, slow requests and client connections.
 
 package loadpb
 
@@ -78,7 +78,7 @@ func (x *GetLoadRequest) GetLocal() bool {
 	return false
 }
 
-// Lists have the most requests first; slow requests have the newest first.
+// Lists have the most work first; slow requests have the newest first.
 type GetLoadResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Coverage *Coverage              `protobuf:"bytes,1,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -88,10 +88,14 @@ type GetLoadResponse struct {
 	// Needs Scope.cluster.
 	Routers []*RouterLoad `protobuf:"bytes,4,rep,name=routers,proto3" json:"routers,omitempty"`
 	// Needs Scope.cluster.
-	Shards        []*ShardLoad   `protobuf:"bytes,5,rep,name=shards,proto3" json:"shards,omitempty"`
-	Keys          []*KeyLoad     `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
-	Users         []*Usage       `protobuf:"bytes,7,rep,name=users,proto3" json:"users,omitempty"`
-	SlowRequests  []*SlowRequest `protobuf:"bytes,8,rep,name=slow_requests,json=slowRequests,proto3" json:"slow_requests,omitempty"`
+	Shards       []*ShardLoad   `protobuf:"bytes,5,rep,name=shards,proto3" json:"shards,omitempty"`
+	Keys         []*KeyLoad     `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	Users        []*Usage       `protobuf:"bytes,7,rep,name=users,proto3" json:"users,omitempty"`
+	SlowRequests []*SlowRequest `protobuf:"bytes,8,rep,name=slow_requests,json=slowRequests,proto3" json:"slow_requests,omitempty"`
+	// Needs Scope.cluster.
+	Namespaces []*NamespaceLoad `protobuf:"bytes,9,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	// The open connections with recent work, without their bytes and idle times. Only for administrators.
+	Clients       []*Client `protobuf:"bytes,10,rep,name=clients,proto3" json:"clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -178,6 +182,20 @@ func (x *GetLoadResponse) GetUsers() []*Usage {
 func (x *GetLoadResponse) GetSlowRequests() []*SlowRequest {
 	if x != nil {
 		return x.SlowRequests
+	}
+	return nil
+}
+
+func (x *GetLoadResponse) GetNamespaces() []*NamespaceLoad {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+func (x *GetLoadResponse) GetClients() []*Client {
+	if x != nil {
+		return x.Clients
 	}
 	return nil
 }
@@ -406,15 +424,19 @@ func (x *Scope) GetAllUsers() bool {
 	return false
 }
 
-// Each key of a batch or transaction counts as one read or write.
+// Each key of a batch or transaction, and each page of a scan, counts as one read or write. The work
+// of the traffic is the sum of the reads, the writes and the extra units, in request units per second.
 type Traffic struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	ReadsPerSecond  float64                `protobuf:"fixed64,1,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
 	WritesPerSecond float64                `protobuf:"fixed64,2,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
 	// Of requests and responses.
 	BytesPerSecond float64 `protobuf:"fixed64,3,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// A get or put of a small value is one request unit. This is the work beyond that, such as that
+	// of scans, large values and the messages of watches.
+	ExtraUnitsPerSecond float64 `protobuf:"fixed64,4,opt,name=extra_units_per_second,json=extraUnitsPerSecond,proto3" json:"extra_units_per_second,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Traffic) Reset() {
@@ -468,12 +490,19 @@ func (x *Traffic) GetBytesPerSecond() float64 {
 	return 0
 }
 
+func (x *Traffic) GetExtraUnitsPerSecond() float64 {
+	if x != nil {
+		return x.ExtraUnitsPerSecond
+	}
+	return 0
+}
+
 type RouterLoad struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Addr        string                 `protobuf:"bytes,1,opt,name=addr,proto3" json:"addr,omitempty"`
 	Traffic     *Traffic               `protobuf:"bytes,2,opt,name=traffic,proto3" json:"traffic,omitempty"`
 	Connections uint32                 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`
-	// The router now samples one in so many keys.
+	// The router now samples one in so many request units.
 	SampleInterval uint32 `protobuf:"varint,4,opt,name=sample_interval,json=sampleInterval,proto3" json:"sample_interval,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -598,6 +627,58 @@ func (x *ShardLoad) GetTraffic() *Traffic {
 	return nil
 }
 
+type NamespaceLoad struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Traffic       *Traffic               `protobuf:"bytes,2,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamespaceLoad) Reset() {
+	*x = NamespaceLoad{}
+	mi := &file_loadpb_load_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamespaceLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamespaceLoad) ProtoMessage() {}
+
+func (x *NamespaceLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_loadpb_load_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamespaceLoad.ProtoReflect.Descriptor instead.
+func (*NamespaceLoad) Descriptor() ([]byte, []int) {
+	return file_loadpb_load_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *NamespaceLoad) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NamespaceLoad) GetTraffic() *Traffic {
+	if x != nil {
+		return x.Traffic
+	}
+	return nil
+}
+
 type Key struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first 128 bytes, which need not be text.
@@ -607,14 +688,17 @@ type Key struct {
 	// Tells apart long keys with one prefix.
 	Checksum uint32 `protobuf:"fixed32,3,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	// If set, this is a key of the etcd in that namespace, as its clients name it.
-	Etcd          string `protobuf:"bytes,4,opt,name=etcd,proto3" json:"etcd,omitempty"`
+	Etcd string `protobuf:"bytes,4,opt,name=etcd,proto3" json:"etcd,omitempty"`
+	// This is no key, but the longest prefix of a range that was scanned, compared, deleted or watched.
+	// It may be empty.
+	IsPrefix      bool `protobuf:"varint,5,opt,name=is_prefix,json=isPrefix,proto3" json:"is_prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Key) Reset() {
 	*x = Key{}
-	mi := &file_loadpb_load_proto_msgTypes[9]
+	mi := &file_loadpb_load_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -626,7 +710,7 @@ func (x *Key) String() string {
 func (*Key) ProtoMessage() {}
 
 func (x *Key) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[9]
+	mi := &file_loadpb_load_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -639,7 +723,7 @@ func (x *Key) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Key.ProtoReflect.Descriptor instead.
 func (*Key) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{9}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Key) GetPrefix() []byte {
@@ -670,20 +754,30 @@ func (x *Key) GetEtcd() string {
 	return ""
 }
 
+func (x *Key) GetIsPrefix() bool {
+	if x != nil {
+		return x.IsPrefix
+	}
+	return false
+}
+
 type KeyLoad struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Key     *Key                   `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Shard   uint64                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
-	Traffic *Traffic               `protobuf:"bytes,3,opt,name=traffic,proto3" json:"traffic,omitempty"`
-	// The three with the most requests, of those that the caller may see.
-	Users         []*KeyUser `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   *Key                   `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// Zero if a prefix lies in several shards, or if only watches have had work.
+	Shard   uint64   `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	Traffic *Traffic `protobuf:"bytes,3,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	// The three with the most work, of those that the caller may see.
+	Users []*KeyUser `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`
+	// The three with the most work on this key, and only that traffic. Only for administrators.
+	Clients       []*Client `protobuf:"bytes,5,rep,name=clients,proto3" json:"clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeyLoad) Reset() {
 	*x = KeyLoad{}
-	mi := &file_loadpb_load_proto_msgTypes[10]
+	mi := &file_loadpb_load_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +789,7 @@ func (x *KeyLoad) String() string {
 func (*KeyLoad) ProtoMessage() {}
 
 func (x *KeyLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[10]
+	mi := &file_loadpb_load_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +802,7 @@ func (x *KeyLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyLoad.ProtoReflect.Descriptor instead.
 func (*KeyLoad) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{10}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *KeyLoad) GetKey() *Key {
@@ -739,19 +833,28 @@ func (x *KeyLoad) GetUsers() []*KeyUser {
 	return nil
 }
 
+func (x *KeyLoad) GetClients() []*Client {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
 type KeyUser struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	User              string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	RequestsPerSecond float64                `protobuf:"fixed64,2,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
 	// The user's tokens that have requested the key.
-	TokenNames    []string `protobuf:"bytes,3,rep,name=token_names,json=tokenNames,proto3" json:"token_names,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TokenNames []string `protobuf:"bytes,3,rep,name=token_names,json=tokenNames,proto3" json:"token_names,omitempty"`
+	// As in Traffic.
+	ExtraUnitsPerSecond float64 `protobuf:"fixed64,4,opt,name=extra_units_per_second,json=extraUnitsPerSecond,proto3" json:"extra_units_per_second,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *KeyUser) Reset() {
 	*x = KeyUser{}
-	mi := &file_loadpb_load_proto_msgTypes[11]
+	mi := &file_loadpb_load_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +866,7 @@ func (x *KeyUser) String() string {
 func (*KeyUser) ProtoMessage() {}
 
 func (x *KeyUser) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[11]
+	mi := &file_loadpb_load_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +879,7 @@ func (x *KeyUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUser.ProtoReflect.Descriptor instead.
 func (*KeyUser) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{11}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *KeyUser) GetUser() string {
@@ -798,6 +901,13 @@ func (x *KeyUser) GetTokenNames() []string {
 		return x.TokenNames
 	}
 	return nil
+}
+
+func (x *KeyUser) GetExtraUnitsPerSecond() float64 {
+	if x != nil {
+		return x.ExtraUnitsPerSecond
+	}
+	return 0
 }
 
 // Usage compares the traffic of a user or the cluster with its quota. A quota of zero is no limit.
@@ -824,7 +934,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_loadpb_load_proto_msgTypes[12]
+	mi := &file_loadpb_load_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -836,7 +946,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[12]
+	mi := &file_loadpb_load_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -849,7 +959,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{12}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Usage) GetUser() string {
@@ -932,7 +1042,7 @@ type TokenLoad struct {
 
 func (x *TokenLoad) Reset() {
 	*x = TokenLoad{}
-	mi := &file_loadpb_load_proto_msgTypes[13]
+	mi := &file_loadpb_load_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1054,7 @@ func (x *TokenLoad) String() string {
 func (*TokenLoad) ProtoMessage() {}
 
 func (x *TokenLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[13]
+	mi := &file_loadpb_load_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1067,7 @@ func (x *TokenLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenLoad.ProtoReflect.Descriptor instead.
 func (*TokenLoad) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{13}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TokenLoad) GetName() string {
@@ -1005,7 +1115,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[14]
+	mi := &file_loadpb_load_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1127,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[14]
+	mi := &file_loadpb_load_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1140,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{14}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SlowRequest) GetAtMs() int64 {
@@ -1148,14 +1258,17 @@ type ClientFilter struct {
 	Addr string `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
 	User string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
 	// From CLIENT SETNAME.
-	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// A key or prefix that the connection has used in the last 10 to 20 seconds, as far as samples
+	// show. With a length of zero, Key.prefix is the whole key.
+	Key           *Key `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClientFilter) Reset() {
 	*x = ClientFilter{}
-	mi := &file_loadpb_load_proto_msgTypes[15]
+	mi := &file_loadpb_load_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1280,7 @@ func (x *ClientFilter) String() string {
 func (*ClientFilter) ProtoMessage() {}
 
 func (x *ClientFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[15]
+	mi := &file_loadpb_load_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1180,7 +1293,7 @@ func (x *ClientFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFilter.ProtoReflect.Descriptor instead.
 func (*ClientFilter) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{15}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClientFilter) GetRouter() string {
@@ -1218,6 +1331,13 @@ func (x *ClientFilter) GetName() string {
 	return ""
 }
 
+func (x *ClientFilter) GetKey() *Key {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
 type ListClientsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Filter *ClientFilter          `protobuf:"bytes,1,opt,name=filter,proto3" json:"filter,omitempty"`
@@ -1231,7 +1351,7 @@ type ListClientsRequest struct {
 
 func (x *ListClientsRequest) Reset() {
 	*x = ListClientsRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[16]
+	mi := &file_loadpb_load_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1243,7 +1363,7 @@ func (x *ListClientsRequest) String() string {
 func (*ListClientsRequest) ProtoMessage() {}
 
 func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[16]
+	mi := &file_loadpb_load_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1256,7 +1376,7 @@ func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
 func (*ListClientsRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{16}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListClientsRequest) GetFilter() *ClientFilter {
@@ -1283,7 +1403,7 @@ func (x *ListClientsRequest) GetLocal() bool {
 type ListClientsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Coverage *Coverage              `protobuf:"bytes,1,opt,name=coverage,proto3" json:"coverage,omitempty"`
-	// Those that have moved the most bytes first.
+	// Those with the most recent work first, and then those that have moved the most bytes.
 	Clients []*Client `protobuf:"bytes,2,rep,name=clients,proto3" json:"clients,omitempty"`
 	// The matching connections, with those beyond the limit.
 	Total         uint32 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
@@ -1293,7 +1413,7 @@ type ListClientsResponse struct {
 
 func (x *ListClientsResponse) Reset() {
 	*x = ListClientsResponse{}
-	mi := &file_loadpb_load_proto_msgTypes[17]
+	mi := &file_loadpb_load_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1425,7 @@ func (x *ListClientsResponse) String() string {
 func (*ListClientsResponse) ProtoMessage() {}
 
 func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[17]
+	mi := &file_loadpb_load_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1438,7 @@ func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsResponse.ProtoReflect.Descriptor instead.
 func (*ListClientsResponse) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{17}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListClientsResponse) GetCoverage() *Coverage {
@@ -1357,6 +1477,8 @@ type Client struct {
 	SentBytes     uint64 `protobuf:"varint,8,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
 	// Set if the user has logged in with a token.
 	TokenName string `protobuf:"bytes,13,opt,name=token_name,json=tokenName,proto3" json:"token_name,omitempty"`
+	// An estimate for the last 10 to 20 seconds. Under a filter with a key, only that key counts.
+	Traffic *Traffic `protobuf:"bytes,14,opt,name=traffic,proto3" json:"traffic,omitempty"`
 	// The remaining fields are for Redis. Names are cut at 128 bytes. A connection from another router
 	// has the name "miruvor-router".
 	Id            int64  `protobuf:"varint,9,opt,name=id,proto3" json:"id,omitempty"`
@@ -1369,7 +1491,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_loadpb_load_proto_msgTypes[18]
+	mi := &file_loadpb_load_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1503,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[18]
+	mi := &file_loadpb_load_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1516,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{18}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Client) GetRouter() string {
@@ -1460,6 +1582,13 @@ func (x *Client) GetTokenName() string {
 	return ""
 }
 
+func (x *Client) GetTraffic() *Traffic {
+	if x != nil {
+		return x.Traffic
+	}
+	return nil
+}
+
 func (x *Client) GetId() int64 {
 	if x != nil {
 		return x.Id
@@ -1500,7 +1629,7 @@ type KillClientsRequest struct {
 
 func (x *KillClientsRequest) Reset() {
 	*x = KillClientsRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[19]
+	mi := &file_loadpb_load_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1641,7 @@ func (x *KillClientsRequest) String() string {
 func (*KillClientsRequest) ProtoMessage() {}
 
 func (x *KillClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[19]
+	mi := &file_loadpb_load_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1654,7 @@ func (x *KillClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillClientsRequest.ProtoReflect.Descriptor instead.
 func (*KillClientsRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{19}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *KillClientsRequest) GetFilter() *ClientFilter {
@@ -1553,7 +1682,7 @@ type KillClientsResponse struct {
 
 func (x *KillClientsResponse) Reset() {
 	*x = KillClientsResponse{}
-	mi := &file_loadpb_load_proto_msgTypes[20]
+	mi := &file_loadpb_load_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1694,7 @@ func (x *KillClientsResponse) String() string {
 func (*KillClientsResponse) ProtoMessage() {}
 
 func (x *KillClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[20]
+	mi := &file_loadpb_load_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1707,7 @@ func (x *KillClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillClientsResponse.ProtoReflect.Descriptor instead.
 func (*KillClientsResponse) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{20}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *KillClientsResponse) GetCoverage() *Coverage {
@@ -1604,7 +1733,7 @@ type CountNamespaceRequest struct {
 
 func (x *CountNamespaceRequest) Reset() {
 	*x = CountNamespaceRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[21]
+	mi := &file_loadpb_load_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1745,7 @@ func (x *CountNamespaceRequest) String() string {
 func (*CountNamespaceRequest) ProtoMessage() {}
 
 func (x *CountNamespaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[21]
+	mi := &file_loadpb_load_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1758,7 @@ func (x *CountNamespaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNamespaceRequest.ProtoReflect.Descriptor instead.
 func (*CountNamespaceRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{21}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CountNamespaceRequest) GetName() string {
@@ -1657,7 +1786,7 @@ type CountNamespaceResponse struct {
 
 func (x *CountNamespaceResponse) Reset() {
 	*x = CountNamespaceResponse{}
-	mi := &file_loadpb_load_proto_msgTypes[22]
+	mi := &file_loadpb_load_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +1798,7 @@ func (x *CountNamespaceResponse) String() string {
 func (*CountNamespaceResponse) ProtoMessage() {}
 
 func (x *CountNamespaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[22]
+	mi := &file_loadpb_load_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +1811,7 @@ func (x *CountNamespaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNamespaceResponse.ProtoReflect.Descriptor instead.
 func (*CountNamespaceResponse) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{22}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CountNamespaceResponse) GetCounted() bool {
@@ -1741,7 +1870,7 @@ type DatabaseSize struct {
 
 func (x *DatabaseSize) Reset() {
 	*x = DatabaseSize{}
-	mi := &file_loadpb_load_proto_msgTypes[23]
+	mi := &file_loadpb_load_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1753,7 +1882,7 @@ func (x *DatabaseSize) String() string {
 func (*DatabaseSize) ProtoMessage() {}
 
 func (x *DatabaseSize) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[23]
+	mi := &file_loadpb_load_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1766,7 +1895,7 @@ func (x *DatabaseSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseSize.ProtoReflect.Descriptor instead.
 func (*DatabaseSize) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{23}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DatabaseSize) GetDatabase() uint32 {
@@ -1804,7 +1933,7 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\x11loadpb/load.proto\x12\x0fmiruvor.load.v1\x1a\x11pdpb/access.proto\"<\n" +
 	"\x0eGetLoadRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x14\n" +
-	"\x05local\x18\x02 \x01(\bR\x05local\"\xb2\x03\n" +
+	"\x05local\x18\x02 \x01(\bR\x05local\"\xa5\x04\n" +
 	"\x0fGetLoadResponse\x125\n" +
 	"\bcoverage\x18\x01 \x01(\v2\x19.miruvor.load.v1.CoverageR\bcoverage\x12,\n" +
 	"\x05scope\x18\x02 \x01(\v2\x16.miruvor.load.v1.ScopeR\x05scope\x120\n" +
@@ -1813,7 +1942,12 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\x06shards\x18\x05 \x03(\v2\x1a.miruvor.load.v1.ShardLoadR\x06shards\x12,\n" +
 	"\x04keys\x18\x06 \x03(\v2\x18.miruvor.load.v1.KeyLoadR\x04keys\x12,\n" +
 	"\x05users\x18\a \x03(\v2\x16.miruvor.load.v1.UsageR\x05users\x12A\n" +
-	"\rslow_requests\x18\b \x03(\v2\x1c.miruvor.load.v1.SlowRequestR\fslowRequests\"|\n" +
+	"\rslow_requests\x18\b \x03(\v2\x1c.miruvor.load.v1.SlowRequestR\fslowRequests\x12>\n" +
+	"\n" +
+	"namespaces\x18\t \x03(\v2\x1e.miruvor.load.v1.NamespaceLoadR\n" +
+	"namespaces\x121\n" +
+	"\aclients\x18\n" +
+	" \x03(\v2\x17.miruvor.load.v1.ClientR\aclients\"|\n" +
 	"\bCoverage\x126\n" +
 	"\banswered\x18\x01 \x03(\v2\x1a.miruvor.load.v1.ResponderR\banswered\x128\n" +
 	"\amissing\x18\x02 \x03(\v2\x1e.miruvor.load.v1.MissingRouterR\amissing\";\n" +
@@ -1826,11 +1960,12 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\x05Scope\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\bR\acluster\x12\x19\n" +
 	"\ball_keys\x18\x02 \x01(\bR\aallKeys\x12\x1b\n" +
-	"\tall_users\x18\x03 \x01(\bR\ballUsers\"\x89\x01\n" +
+	"\tall_users\x18\x03 \x01(\bR\ballUsers\"\xbe\x01\n" +
 	"\aTraffic\x12(\n" +
 	"\x10reads_per_second\x18\x01 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x02 \x01(\x01R\x0fwritesPerSecond\x12(\n" +
-	"\x10bytes_per_second\x18\x03 \x01(\x01R\x0ebytesPerSecond\"\x9f\x01\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x01R\x0ebytesPerSecond\x123\n" +
+	"\x16extra_units_per_second\x18\x04 \x01(\x01R\x13extraUnitsPerSecond\"\x9f\x01\n" +
 	"\n" +
 	"RouterLoad\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\x122\n" +
@@ -1840,22 +1975,28 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\tShardLoad\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x122\n" +
-	"\atraffic\x18\x03 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\"e\n" +
+	"\atraffic\x18\x03 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\"W\n" +
+	"\rNamespaceLoad\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
+	"\atraffic\x18\x02 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\"\x82\x01\n" +
 	"\x03Key\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x16\n" +
 	"\x06length\x18\x02 \x01(\rR\x06length\x12\x1a\n" +
 	"\bchecksum\x18\x03 \x01(\aR\bchecksum\x12\x12\n" +
-	"\x04etcd\x18\x04 \x01(\tR\x04etcd\"\xab\x01\n" +
+	"\x04etcd\x18\x04 \x01(\tR\x04etcd\x12\x1b\n" +
+	"\tis_prefix\x18\x05 \x01(\bR\bisPrefix\"\xde\x01\n" +
 	"\aKeyLoad\x12&\n" +
 	"\x03key\x18\x01 \x01(\v2\x14.miruvor.load.v1.KeyR\x03key\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x122\n" +
 	"\atraffic\x18\x03 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\x12.\n" +
-	"\x05users\x18\x04 \x03(\v2\x18.miruvor.load.v1.KeyUserR\x05users\"n\n" +
+	"\x05users\x18\x04 \x03(\v2\x18.miruvor.load.v1.KeyUserR\x05users\x121\n" +
+	"\aclients\x18\x05 \x03(\v2\x17.miruvor.load.v1.ClientR\aclients\"\xa3\x01\n" +
 	"\aKeyUser\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12.\n" +
 	"\x13requests_per_second\x18\x02 \x01(\x01R\x11requestsPerSecond\x12\x1f\n" +
 	"\vtoken_names\x18\x03 \x03(\tR\n" +
-	"tokenNames\"\x99\x03\n" +
+	"tokenNames\x123\n" +
+	"\x16extra_units_per_second\x18\x04 \x01(\x01R\x13extraUnitsPerSecond\"\x99\x03\n" +
 	"\x05Usage\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x122\n" +
 	"\atraffic\x18\x02 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\x129\n" +
@@ -1890,13 +2031,14 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\awire_us\x18\r \x01(\x03R\x06wireUs\x12\x19\n" +
 	"\bstore_us\x18\x0e \x01(\x03R\astoreUs\x12\x1d\n" +
 	"\n" +
-	"token_name\x18\x0f \x01(\tR\ttokenName\"~\n" +
+	"token_name\x18\x0f \x01(\tR\ttokenName\"\xa6\x01\n" +
 	"\fClientFilter\x12\x16\n" +
 	"\x06router\x18\x01 \x01(\tR\x06router\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x12\n" +
 	"\x04addr\x18\x03 \x01(\tR\x04addr\x12\x12\n" +
 	"\x04user\x18\x04 \x01(\tR\x04user\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"w\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\x12&\n" +
+	"\x03key\x18\x06 \x01(\v2\x14.miruvor.load.v1.KeyR\x03key\"w\n" +
 	"\x12ListClientsRequest\x125\n" +
 	"\x06filter\x18\x01 \x01(\v2\x1d.miruvor.load.v1.ClientFilterR\x06filter\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x14\n" +
@@ -1904,7 +2046,7 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\x13ListClientsResponse\x125\n" +
 	"\bcoverage\x18\x01 \x01(\v2\x19.miruvor.load.v1.CoverageR\bcoverage\x121\n" +
 	"\aclients\x18\x02 \x03(\v2\x17.miruvor.load.v1.ClientR\aclients\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\rR\x05total\"\xda\x02\n" +
+	"\x05total\x18\x03 \x01(\rR\x05total\"\x8e\x03\n" +
 	"\x06Client\x12\x16\n" +
 	"\x06router\x18\x01 \x01(\tR\x06router\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x12\n" +
@@ -1916,7 +2058,8 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\n" +
 	"sent_bytes\x18\b \x01(\x04R\tsentBytes\x12\x1d\n" +
 	"\n" +
-	"token_name\x18\r \x01(\tR\ttokenName\x12\x0e\n" +
+	"token_name\x18\r \x01(\tR\ttokenName\x122\n" +
+	"\atraffic\x18\x0e \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\x12\x0e\n" +
 	"\x02id\x18\t \x01(\x03R\x02id\x12\x12\n" +
 	"\x04name\x18\n" +
 	" \x01(\tR\x04name\x12\x18\n" +
@@ -1960,7 +2103,7 @@ func file_loadpb_load_proto_rawDescGZIP() []byte {
 	return file_loadpb_load_proto_rawDescData
 }
 
-var file_loadpb_load_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_loadpb_load_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_loadpb_load_proto_goTypes = []any{
 	(*GetLoadRequest)(nil),         // 0: miruvor.load.v1.GetLoadRequest
 	(*GetLoadResponse)(nil),        // 1: miruvor.load.v1.GetLoadResponse
@@ -1971,63 +2114,70 @@ var file_loadpb_load_proto_goTypes = []any{
 	(*Traffic)(nil),                // 6: miruvor.load.v1.Traffic
 	(*RouterLoad)(nil),             // 7: miruvor.load.v1.RouterLoad
 	(*ShardLoad)(nil),              // 8: miruvor.load.v1.ShardLoad
-	(*Key)(nil),                    // 9: miruvor.load.v1.Key
-	(*KeyLoad)(nil),                // 10: miruvor.load.v1.KeyLoad
-	(*KeyUser)(nil),                // 11: miruvor.load.v1.KeyUser
-	(*Usage)(nil),                  // 12: miruvor.load.v1.Usage
-	(*TokenLoad)(nil),              // 13: miruvor.load.v1.TokenLoad
-	(*SlowRequest)(nil),            // 14: miruvor.load.v1.SlowRequest
-	(*ClientFilter)(nil),           // 15: miruvor.load.v1.ClientFilter
-	(*ListClientsRequest)(nil),     // 16: miruvor.load.v1.ListClientsRequest
-	(*ListClientsResponse)(nil),    // 17: miruvor.load.v1.ListClientsResponse
-	(*Client)(nil),                 // 18: miruvor.load.v1.Client
-	(*KillClientsRequest)(nil),     // 19: miruvor.load.v1.KillClientsRequest
-	(*KillClientsResponse)(nil),    // 20: miruvor.load.v1.KillClientsResponse
-	(*CountNamespaceRequest)(nil),  // 21: miruvor.load.v1.CountNamespaceRequest
-	(*CountNamespaceResponse)(nil), // 22: miruvor.load.v1.CountNamespaceResponse
-	(*DatabaseSize)(nil),           // 23: miruvor.load.v1.DatabaseSize
-	(*pdpb.EtcdState)(nil),         // 24: miruvor.pd.v1.EtcdState
+	(*NamespaceLoad)(nil),          // 9: miruvor.load.v1.NamespaceLoad
+	(*Key)(nil),                    // 10: miruvor.load.v1.Key
+	(*KeyLoad)(nil),                // 11: miruvor.load.v1.KeyLoad
+	(*KeyUser)(nil),                // 12: miruvor.load.v1.KeyUser
+	(*Usage)(nil),                  // 13: miruvor.load.v1.Usage
+	(*TokenLoad)(nil),              // 14: miruvor.load.v1.TokenLoad
+	(*SlowRequest)(nil),            // 15: miruvor.load.v1.SlowRequest
+	(*ClientFilter)(nil),           // 16: miruvor.load.v1.ClientFilter
+	(*ListClientsRequest)(nil),     // 17: miruvor.load.v1.ListClientsRequest
+	(*ListClientsResponse)(nil),    // 18: miruvor.load.v1.ListClientsResponse
+	(*Client)(nil),                 // 19: miruvor.load.v1.Client
+	(*KillClientsRequest)(nil),     // 20: miruvor.load.v1.KillClientsRequest
+	(*KillClientsResponse)(nil),    // 21: miruvor.load.v1.KillClientsResponse
+	(*CountNamespaceRequest)(nil),  // 22: miruvor.load.v1.CountNamespaceRequest
+	(*CountNamespaceResponse)(nil), // 23: miruvor.load.v1.CountNamespaceResponse
+	(*DatabaseSize)(nil),           // 24: miruvor.load.v1.DatabaseSize
+	(*pdpb.EtcdState)(nil),         // 25: miruvor.pd.v1.EtcdState
 }
 var file_loadpb_load_proto_depIdxs = []int32{
 	2,  // 0: miruvor.load.v1.GetLoadResponse.coverage:type_name -> miruvor.load.v1.Coverage
 	5,  // 1: miruvor.load.v1.GetLoadResponse.scope:type_name -> miruvor.load.v1.Scope
-	12, // 2: miruvor.load.v1.GetLoadResponse.cluster:type_name -> miruvor.load.v1.Usage
+	13, // 2: miruvor.load.v1.GetLoadResponse.cluster:type_name -> miruvor.load.v1.Usage
 	7,  // 3: miruvor.load.v1.GetLoadResponse.routers:type_name -> miruvor.load.v1.RouterLoad
 	8,  // 4: miruvor.load.v1.GetLoadResponse.shards:type_name -> miruvor.load.v1.ShardLoad
-	10, // 5: miruvor.load.v1.GetLoadResponse.keys:type_name -> miruvor.load.v1.KeyLoad
-	12, // 6: miruvor.load.v1.GetLoadResponse.users:type_name -> miruvor.load.v1.Usage
-	14, // 7: miruvor.load.v1.GetLoadResponse.slow_requests:type_name -> miruvor.load.v1.SlowRequest
-	3,  // 8: miruvor.load.v1.Coverage.answered:type_name -> miruvor.load.v1.Responder
-	4,  // 9: miruvor.load.v1.Coverage.missing:type_name -> miruvor.load.v1.MissingRouter
-	6,  // 10: miruvor.load.v1.RouterLoad.traffic:type_name -> miruvor.load.v1.Traffic
-	6,  // 11: miruvor.load.v1.ShardLoad.traffic:type_name -> miruvor.load.v1.Traffic
-	9,  // 12: miruvor.load.v1.KeyLoad.key:type_name -> miruvor.load.v1.Key
-	6,  // 13: miruvor.load.v1.KeyLoad.traffic:type_name -> miruvor.load.v1.Traffic
-	11, // 14: miruvor.load.v1.KeyLoad.users:type_name -> miruvor.load.v1.KeyUser
-	6,  // 15: miruvor.load.v1.Usage.traffic:type_name -> miruvor.load.v1.Traffic
-	13, // 16: miruvor.load.v1.Usage.tokens:type_name -> miruvor.load.v1.TokenLoad
-	6,  // 17: miruvor.load.v1.TokenLoad.traffic:type_name -> miruvor.load.v1.Traffic
-	9,  // 18: miruvor.load.v1.SlowRequest.key:type_name -> miruvor.load.v1.Key
-	15, // 19: miruvor.load.v1.ListClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
-	2,  // 20: miruvor.load.v1.ListClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
-	18, // 21: miruvor.load.v1.ListClientsResponse.clients:type_name -> miruvor.load.v1.Client
-	15, // 22: miruvor.load.v1.KillClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
-	2,  // 23: miruvor.load.v1.KillClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
-	23, // 24: miruvor.load.v1.CountNamespaceResponse.databases:type_name -> miruvor.load.v1.DatabaseSize
-	24, // 25: miruvor.load.v1.CountNamespaceResponse.etcd:type_name -> miruvor.pd.v1.EtcdState
-	0,  // 26: miruvor.load.v1.Load.GetLoad:input_type -> miruvor.load.v1.GetLoadRequest
-	16, // 27: miruvor.load.v1.Load.ListClients:input_type -> miruvor.load.v1.ListClientsRequest
-	19, // 28: miruvor.load.v1.Load.KillClients:input_type -> miruvor.load.v1.KillClientsRequest
-	21, // 29: miruvor.load.v1.Load.CountNamespace:input_type -> miruvor.load.v1.CountNamespaceRequest
-	1,  // 30: miruvor.load.v1.Load.GetLoad:output_type -> miruvor.load.v1.GetLoadResponse
-	17, // 31: miruvor.load.v1.Load.ListClients:output_type -> miruvor.load.v1.ListClientsResponse
-	20, // 32: miruvor.load.v1.Load.KillClients:output_type -> miruvor.load.v1.KillClientsResponse
-	22, // 33: miruvor.load.v1.Load.CountNamespace:output_type -> miruvor.load.v1.CountNamespaceResponse
-	30, // [30:34] is the sub-list for method output_type
-	26, // [26:30] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	11, // 5: miruvor.load.v1.GetLoadResponse.keys:type_name -> miruvor.load.v1.KeyLoad
+	13, // 6: miruvor.load.v1.GetLoadResponse.users:type_name -> miruvor.load.v1.Usage
+	15, // 7: miruvor.load.v1.GetLoadResponse.slow_requests:type_name -> miruvor.load.v1.SlowRequest
+	9,  // 8: miruvor.load.v1.GetLoadResponse.namespaces:type_name -> miruvor.load.v1.NamespaceLoad
+	19, // 9: miruvor.load.v1.GetLoadResponse.clients:type_name -> miruvor.load.v1.Client
+	3,  // 10: miruvor.load.v1.Coverage.answered:type_name -> miruvor.load.v1.Responder
+	4,  // 11: miruvor.load.v1.Coverage.missing:type_name -> miruvor.load.v1.MissingRouter
+	6,  // 12: miruvor.load.v1.RouterLoad.traffic:type_name -> miruvor.load.v1.Traffic
+	6,  // 13: miruvor.load.v1.ShardLoad.traffic:type_name -> miruvor.load.v1.Traffic
+	6,  // 14: miruvor.load.v1.NamespaceLoad.traffic:type_name -> miruvor.load.v1.Traffic
+	10, // 15: miruvor.load.v1.KeyLoad.key:type_name -> miruvor.load.v1.Key
+	6,  // 16: miruvor.load.v1.KeyLoad.traffic:type_name -> miruvor.load.v1.Traffic
+	12, // 17: miruvor.load.v1.KeyLoad.users:type_name -> miruvor.load.v1.KeyUser
+	19, // 18: miruvor.load.v1.KeyLoad.clients:type_name -> miruvor.load.v1.Client
+	6,  // 19: miruvor.load.v1.Usage.traffic:type_name -> miruvor.load.v1.Traffic
+	14, // 20: miruvor.load.v1.Usage.tokens:type_name -> miruvor.load.v1.TokenLoad
+	6,  // 21: miruvor.load.v1.TokenLoad.traffic:type_name -> miruvor.load.v1.Traffic
+	10, // 22: miruvor.load.v1.SlowRequest.key:type_name -> miruvor.load.v1.Key
+	10, // 23: miruvor.load.v1.ClientFilter.key:type_name -> miruvor.load.v1.Key
+	16, // 24: miruvor.load.v1.ListClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
+	2,  // 25: miruvor.load.v1.ListClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
+	19, // 26: miruvor.load.v1.ListClientsResponse.clients:type_name -> miruvor.load.v1.Client
+	6,  // 27: miruvor.load.v1.Client.traffic:type_name -> miruvor.load.v1.Traffic
+	16, // 28: miruvor.load.v1.KillClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
+	2,  // 29: miruvor.load.v1.KillClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
+	24, // 30: miruvor.load.v1.CountNamespaceResponse.databases:type_name -> miruvor.load.v1.DatabaseSize
+	25, // 31: miruvor.load.v1.CountNamespaceResponse.etcd:type_name -> miruvor.pd.v1.EtcdState
+	0,  // 32: miruvor.load.v1.Load.GetLoad:input_type -> miruvor.load.v1.GetLoadRequest
+	17, // 33: miruvor.load.v1.Load.ListClients:input_type -> miruvor.load.v1.ListClientsRequest
+	20, // 34: miruvor.load.v1.Load.KillClients:input_type -> miruvor.load.v1.KillClientsRequest
+	22, // 35: miruvor.load.v1.Load.CountNamespace:input_type -> miruvor.load.v1.CountNamespaceRequest
+	1,  // 36: miruvor.load.v1.Load.GetLoad:output_type -> miruvor.load.v1.GetLoadResponse
+	18, // 37: miruvor.load.v1.Load.ListClients:output_type -> miruvor.load.v1.ListClientsResponse
+	21, // 38: miruvor.load.v1.Load.KillClients:output_type -> miruvor.load.v1.KillClientsResponse
+	23, // 39: miruvor.load.v1.Load.CountNamespace:output_type -> miruvor.load.v1.CountNamespaceResponse
+	36, // [36:40] is the sub-list for method output_type
+	32, // [32:36] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_loadpb_load_proto_init() }
@@ -2041,7 +2191,7 @@ func file_loadpb_load_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_loadpb_load_proto_rawDesc), len(file_loadpb_load_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: loadpb/load.proto
 
-// Who causes load: shards, keys, users, slow requests and client connections.
+// Who causes load: shards, keys, prefixes, users, namespaces, slow requests and client connections.
 
 package loadpb
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
@@ -20,38 +21,67 @@ func newClient(e *env) *cobra.Command {
 	return group("client", "List and close the connections of clients on all routers", newClientLs(e), newClientKill(e))
 }
 
-func addClientFilter(cmd *cobra.Command) *loadpb.ClientFilter {
-	f := &loadpb.ClientFilter{}
-	cmd.Flags().StringVar(&f.User, "of-user", "", "only connections of this `user`")
-	cmd.Flags().StringVar(&f.Addr, "from", "", "only connections from this IP `address`, with or without a port")
-	cmd.Flags().StringVar(&f.Name, "name", "", "only connections with this `name`")
-	cmd.Flags().StringVar(&f.Protocol, "protocol", "", "only connections of this `protocol`: grpc, redis, http or etcd")
-	cmd.Flags().StringVar(&f.Router, "router", "", "only connections to the router with this `address`")
+// clientFlags holds the flags that select connections.
+type clientFlags struct {
+	filter            loadpb.ClientFilter
+	key, prefix, etcd string
+}
+
+func addClientFlags(cmd *cobra.Command) *clientFlags {
+	f := &clientFlags{}
+	cmd.Flags().StringVar(&f.filter.User, "of-user", "", "only connections of this `user`")
+	cmd.Flags().StringVar(&f.filter.Addr, "from", "", "only connections from this IP `address`, with or without a port")
+	cmd.Flags().StringVar(&f.filter.Name, "name", "", "only connections with this `name`")
+	cmd.Flags().StringVar(&f.filter.Protocol, "protocol", "", "only connections of this `protocol`: grpc, redis, http or etcd")
+	cmd.Flags().StringVar(&f.filter.Router, "router", "", "only connections to the router with this `address`")
+	cmd.Flags().StringVar(&f.key, "key", "", "only connections that have just used this `key`, as miructl top shows it")
+	cmd.Flags().StringVar(&f.prefix, "prefix", "", "only connections that have just scanned, deleted or watched this `prefix`, as miructl top shows it")
+	cmd.Flags().StringVar(&f.etcd, "of-etcd", "", "the `namespace` whose etcd has the key or prefix")
+	cmd.MarkFlagsMutuallyExclusive("key", "prefix")
 	return f
 }
 
-// checkClientFilter refuses a filter flag with an empty value, which may come from an unset shell variable. The
-// filter would otherwise match more clients than intended.
-func checkClientFilter(cmd *cobra.Command) error {
-	for _, name := range clientFilterFlags {
-		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
-			return exit.Misuse(fmt.Errorf("--%s is empty: give a value, or leave it out", name))
+// parse refuses a flag with an empty value, which may come from an unset shell variable. The filter would otherwise match
+// more clients than intended. Only a list may be of the empty prefix, which stands for scans of all keys.
+func (f *clientFlags) parse(cmd *cobra.Command, onlyLists bool) (*loadpb.ClientFilter, error) {
+	for _, name := range append([]string{"of-etcd"}, clientFilterFlags...) {
+		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" && (name != "prefix" || !onlyLists) {
+			return nil, exit.Misuse(fmt.Errorf("--%s is empty: give a value, or leave it out", name))
 		}
 	}
-	return nil
+	isPrefix := cmd.Flags().Changed("prefix")
+	if f.key == "" && !isPrefix {
+		if f.etcd != "" {
+			return nil, exit.Misuse(errors.New("--of-etcd needs --key or --prefix: for all connections of etcds, use --protocol etcd"))
+		}
+		return &f.filter, nil
+	}
+	key, err := kvtext.Unescape([]byte(f.key + f.prefix))
+	if err != nil {
+		return nil, exit.Misuse(fmt.Errorf("the key or prefix is not written as miructl top shows it: %w", err))
+	}
+	f.filter.Key = &loadpb.Key{Prefix: key, IsPrefix: isPrefix, Etcd: f.etcd}
+	return &f.filter, nil
 }
 
-var clientFilterFlags = []string{"of-user", "from", "name", "protocol", "router"}
+var clientFilterFlags = []string{"of-user", "from", "name", "protocol", "router", "key", "prefix"}
 
 func newClientLs(e *env) *cobra.Command {
-	cmd := &cobra.Command{Use: "ls", Short: "List connections, those with the most bytes first", Args: cobra.NoArgs}
-	request := &loadpb.ListClientsRequest{Filter: addClientFilter(cmd)}
-	cmd.Flags().Uint32Var(&request.Limit, "limit", 100, "maximum `number` of connections to show, up to 5000")
+	var limit uint32
+	cmd := &cobra.Command{
+		Use: "ls", Short: "List connections, those with the most work now first", Args: cobra.NoArgs,
+		Long: "List the connections that match all given filters, those with the most work first. Work is in request units, as in\n" +
+			"miructl top, and is estimated from samples of the last 10 to 20 seconds. With --key or --prefix only the work on that\n" +
+			"key or prefix counts. The received and sent bytes are those since the connection was opened.",
+	}
+	flags := addClientFlags(cmd)
+	cmd.Flags().Uint32Var(&limit, "limit", 100, "maximum `number` of connections to show, up to 5000")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := cmp.Or(checkClientFilter(cmd), checkLimit(request.Limit)); err != nil {
+		filter, err := flags.parse(cmd, true)
+		if err := cmp.Or(err, checkLimit(limit)); err != nil {
 			return err
 		}
-		return e.listClients(cmd, request)
+		return e.listClients(cmd, &loadpb.ListClientsRequest{Filter: filter, Limit: limit})
 	}
 	return cmd
 }
@@ -75,11 +105,12 @@ func newClientKill(e *env) *cobra.Command {
 			"clients connect again: to keep one out, disable its user or set a quota.\n" +
 			"Exit code 4: a router did not answer. Exit code 6: no connection matches.",
 	}
-	filter := addClientFilter(cmd)
+	flags := addClientFlags(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only list the connections")
 	cmd.MarkFlagsOneRequired(clientFilterFlags...)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := checkClientFilter(cmd); err != nil {
+		filter, err := flags.parse(cmd, false)
+		if err != nil {
 			return err
 		}
 		if dryRun {
@@ -121,24 +152,41 @@ type clientsView struct {
 	Missing []missingRouterView `json:"missing_routers"`
 }
 
+// clientLoadView names a connection, and has its current rates.
+type clientLoadView struct {
+	Router    string `json:"router"`
+	Protocol  string `json:"protocol"`
+	Addr      string `json:"addr"`
+	User      string `json:"user,omitempty"`
+	TokenName string `json:"token_name,omitempty"`
+	Name      string `json:"name,omitempty"`
+	ratesView
+}
+
 type clientView struct {
-	Router      string `json:"router"`
-	Protocol    string `json:"protocol"`
-	Addr        string `json:"addr"`
-	User        string `json:"user,omitempty"`
-	TokenName   string `json:"token_name,omitempty"`
+	clientLoadView
 	AgeMs       int64  `json:"age_ms"`
 	IdleMs      int64  `json:"idle_ms"`
 	Received    uint64 `json:"received_bytes"`
 	Sent        uint64 `json:"sent_bytes"`
 	ID          int64  `json:"id,omitempty"`
-	Name        string `json:"name,omitempty"`
 	Library     string `json:"library,omitempty"`
 	LastCommand string `json:"last_command,omitempty"`
 }
 
+func viewClientLoad(c *loadpb.Client) clientLoadView {
+	return clientLoadView{c.Router, c.Protocol, c.Addr, c.User, c.TokenName, c.Name, viewRates(c.Traffic)}
+}
+
 func viewClient(c *loadpb.Client) clientView {
-	return clientView{c.Router, c.Protocol, c.Addr, c.User, c.TokenName, c.AgeMs, c.IdleMs, c.ReceivedBytes, c.SentBytes, c.Id, c.Name, c.Library, c.LastCommand}
+	return clientView{viewClientLoad(c), c.AgeMs, c.IdleMs, c.ReceivedBytes, c.SentBytes, c.Id, c.Library, c.LastCommand}
+}
+
+func (c clientLoadView) text() string {
+	if c.Name == "" {
+		return c.Addr
+	}
+	return c.Addr + " (" + c.Name + ")"
 }
 
 func (v clientsView) show(out io.Writer) {
@@ -149,11 +197,12 @@ func (v clientsView) show(out io.Writer) {
 	seconds := func(ms int64) string { return (time.Duration(ms/1000) * time.Second).String() }
 	rows := viewEach(v.Clients, func(c clientView) table.Row {
 		return table.Row{
-			c.Router, c.Protocol, c.Addr, loginText(c.User, c.TokenName), seconds(c.AgeMs), seconds(c.IdleMs),
-			bytesText(c.Received), bytesText(c.Sent), cmp.Or(c.Name, "-"), cmp.Or(c.LastCommand, "-"),
+			c.Router, c.Protocol, c.Addr, loginText(c.User, c.TokenName), fineRate(c.Work), fineRate(c.Reads + c.Writes),
+			seconds(c.AgeMs), seconds(c.IdleMs), bytesText(c.Received), bytesText(c.Sent), cmp.Or(c.Name, "-"), cmp.Or(c.LastCommand, "-"),
 		}
 	})
-	grid(out, table.Row{"router", "protocol", "from", "user", "age", "idle", "received", "sent", "name", "last command"}, rows, "age", "idle", "received", "sent")
+	header := table.Row{"router", "protocol", "from", "user", "work/s", "requests/s", "age", "idle", "received", "sent", "name", "last command"}
+	grid(out, header, rows, "work/s", "requests/s", "age", "idle", "received", "sent")
 	if more := int(v.Total) - len(v.Clients); more > 0 {
 		fmt.Fprintf(out, "and %d more: see miructl client ls --limit\n", more)
 	}

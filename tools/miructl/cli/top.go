@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,9 +19,11 @@ import (
 func newTop(e *env) *cobra.Command {
 	var limit uint32
 	cmd := &cobra.Command{
-		Use: "top", Short: "Show who causes load: shards, keys, users and slow requests", Args: cobra.NoArgs,
-		Long: "Show the shards, keys and users with the most requests on all routers, and the newest slow requests.\n" +
-			"Rates are estimated from samples of the last 10 to 20 seconds.",
+		Use: "top", Short: "Show who causes load: shards, keys, prefixes, users, connections and slow requests", Args: cobra.NoArgs,
+		Long: "Show the shards, keys, namespaces, users and connections with the most work on all routers, and the newest slow requests.\n" +
+			"Work is in request units: a small get or put is one, and scans, large values and collections count for what they cost.\n" +
+			"A scan, range deletion or watch counts for its prefix. To list all connections behind a row, use miructl client ls\n" +
+			"with --key, --prefix or --of-user. Rates are estimated from samples of the last 10 to 20 seconds.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := checkLimit(limit); err != nil {
 				return err
@@ -40,18 +43,21 @@ func newTop(e *env) *cobra.Command {
 }
 
 type topView struct {
-	Cluster *usageView          `json:"cluster,omitempty"`
-	Routers []routerLoadView    `json:"routers"`
-	Missing []missingRouterView `json:"missing_routers"`
-	Shards  []shardLoadView     `json:"shards"`
-	Keys    []keyLoadView       `json:"keys"`
-	Users   []usageView         `json:"users"`
-	Slow    []slowRequestView   `json:"slow_requests"`
+	Cluster    *usageView          `json:"cluster,omitempty"`
+	Routers    []routerLoadView    `json:"routers"`
+	Missing    []missingRouterView `json:"missing_routers"`
+	Shards     []shardLoadView     `json:"shards"`
+	Keys       []keyLoadView       `json:"keys"`
+	Namespaces []namespaceLoadView `json:"namespaces"`
+	Users      []usageView         `json:"users"`
+	Clients    []clientLoadView    `json:"clients"`
+	Slow       []slowRequestView   `json:"slow_requests"`
 	// LeftOut says what the caller has no permission to see.
 	LeftOut []string `json:"left_out"`
 }
 
 type ratesView struct {
+	Work   float64 `json:"request_units_per_second"`
 	Reads  float64 `json:"reads_per_second"`
 	Writes float64 `json:"writes_per_second"`
 	Bytes  float64 `json:"bytes_per_second"`
@@ -70,10 +76,16 @@ type shardLoadView struct {
 	ratesView
 }
 
+type namespaceLoadView struct {
+	Name string `json:"name"`
+	ratesView
+}
+
 // keyNameView shows the name of a key, in the escaped text form of package kvtext.
 type keyNameView struct {
-	Key string `json:"key,omitempty"`
-	Cut bool   `json:"key_cut,omitempty"`
+	Key      string `json:"key,omitempty"`
+	Cut      bool   `json:"key_cut,omitempty"`
+	IsPrefix bool   `json:"is_prefix,omitempty"`
 	// Etcd is the namespace, if this is a key of an etcd.
 	Etcd string `json:"etcd,omitempty"`
 }
@@ -85,6 +97,7 @@ type keyLoadView struct {
 	Users []string `json:"users"`
 	// TokenNames is indexed by user.
 	TokenNames map[string][]string `json:"token_names,omitempty"`
+	Clients    []clientLoadView    `json:"clients"`
 }
 
 type usageView struct {
@@ -133,7 +146,10 @@ func viewTop(r *loadpb.GetLoadResponse) topView {
 		Shards: viewEach(r.Shards, func(l *loadpb.ShardLoad) shardLoadView {
 			return shardLoadView{l.Shard, l.LeaderStore, viewRates(l.Traffic)}
 		}),
-		Keys: viewEach(r.Keys, viewKeyLoad),
+		Namespaces: viewEach(r.Namespaces, func(l *loadpb.NamespaceLoad) namespaceLoadView {
+			return namespaceLoadView{l.Name, viewRates(l.Traffic)}
+		}),
+		Keys: viewEach(r.Keys, viewKeyLoad), Clients: viewEach(r.Clients, viewClientLoad),
 		Slow: viewEach(r.SlowRequests, func(s *loadpb.SlowRequest) slowRequestView {
 			return slowRequestView{
 				At: time.UnixMilli(s.AtMs).UTC(), Router: s.Router, Call: s.Call, keyNameView: viewKeyName(s.Key), User: s.User, Client: s.ClientAddr,
@@ -172,11 +188,11 @@ func viewScope(s *loadpb.Scope) []string {
 }
 
 func viewRates(t *loadpb.Traffic) ratesView {
-	return ratesView{t.GetReadsPerSecond(), t.GetWritesPerSecond(), t.GetBytesPerSecond()}
+	return ratesView{t.RequestUnits(), t.GetReadsPerSecond(), t.GetWritesPerSecond(), t.GetBytesPerSecond()}
 }
 
 func viewKeyName(k *loadpb.Key) keyNameView {
-	return keyNameView{kvtext.Escape(k.GetPrefix()), int(k.GetLength()) > len(k.GetPrefix()), k.GetEtcd()}
+	return keyNameView{kvtext.Escape(k.GetPrefix()), int(k.GetLength()) > len(k.GetPrefix()), k.GetIsPrefix(), k.GetEtcd()}
 }
 
 func viewKeyLoad(l *loadpb.KeyLoad) keyLoadView {
@@ -186,7 +202,9 @@ func viewKeyLoad(l *loadpb.KeyLoad) keyLoadView {
 			tokens[u.User] = u.TokenNames
 		}
 	}
-	return keyLoadView{viewKeyName(l.Key), l.Shard, viewRates(l.Traffic), viewEach(l.Users, (*loadpb.KeyUser).GetUser), tokens}
+	return keyLoadView{
+		viewKeyName(l.Key), l.Shard, viewRates(l.Traffic), viewEach(l.Users, (*loadpb.KeyUser).GetUser), tokens, viewEach(l.Clients, viewClientLoad),
+	}
 }
 
 func viewUsage(u *loadpb.Usage) usageView {
@@ -203,23 +221,21 @@ func (v topView) show(out io.Writer) {
 	section := func(header table.Row, rows []table.Row) {
 		if len(rows) > 0 {
 			fmt.Fprint(out, separator)
-			grid(out, header, rows, "connections", "shard", "reads/s", "writes/s", "bytes/s", "took", "in router", "on wire", "in store")
+			grid(out, header, rows, "connections", "shard", "work/s", "reads/s", "writes/s", "bytes/s", "took", "in router", "on wire", "in store")
 			separator = "\n"
 		}
 	}
-	section(table.Row{"router", "reads/s", "writes/s", "bytes/s", "connections"}, viewEach(v.Routers, func(r routerLoadView) table.Row {
+	section(table.Row{"router", "work/s", "reads/s", "writes/s", "bytes/s", "connections"}, viewEach(v.Routers, func(r routerLoadView) table.Row {
 		return append(r.after(r.Addr), r.Connections)
 	}))
-	section(table.Row{"shard", "leader", "reads/s", "writes/s", "bytes/s"}, viewEach(v.Shards, func(s shardLoadView) table.Row {
+	section(table.Row{"shard", "leader", "work/s", "reads/s", "writes/s", "bytes/s"}, viewEach(v.Shards, func(s shardLoadView) table.Row {
 		if s.Leader == 0 {
 			return s.after(s.ID, "-")
 		}
 		return s.after(s.ID, fmt.Sprintf("store %d", s.Leader))
 	}))
-	section(table.Row{"key", "shard", "reads/s", "writes/s", "bytes/s", "users"}, viewEach(v.Keys, func(k keyLoadView) table.Row {
-		logins := viewEach(k.Users, func(user string) string { return loginText(user, strings.Join(k.TokenNames[user], ", ")) })
-		return append(k.after(k.text(), k.Shard), cmp.Or(strings.Join(logins, ", "), "-"))
-	}))
+	section(table.Row{"key", "shard", "work/s", "reads/s", "writes/s", "bytes/s", "users", "busiest connection"}, viewEach(v.Keys, keyLoadView.row))
+	section(table.Row{"namespace", "work/s", "reads/s", "writes/s", "bytes/s"}, viewEach(v.Namespaces, func(n namespaceLoadView) table.Row { return n.after(n.Name) }))
 	var users []table.Row
 	for _, u := range v.Users {
 		users = append(users, u.row())
@@ -230,7 +246,10 @@ func (v topView) show(out io.Writer) {
 	if v.Cluster != nil {
 		users = append(users, v.Cluster.row())
 	}
-	section(table.Row{"user", "reads/s", "writes/s", "bytes/s", "quota used"}, users)
+	section(table.Row{"user", "work/s", "reads/s", "writes/s", "bytes/s", "quota used"}, users)
+	section(table.Row{"connection", "protocol", "user", "work/s", "reads/s", "writes/s", "bytes/s", "router"}, viewEach(v.Clients, func(c clientLoadView) table.Row {
+		return append(c.after(c.text(), c.Protocol, loginText(c.User, c.TokenName)), c.Router)
+	}))
 	section(table.Row{"slow at (UTC)", "call", "key", "user", "shard", "outcome", "took", "in router", "on wire", "in store"},
 		viewEach(v.Slow, slowRequestView.row))
 	if separator == "" {
@@ -241,9 +260,9 @@ func (v topView) show(out io.Writer) {
 	}
 }
 
-// The method "after" builds a table row. It appends the reads, writes and bytes per second to the given cells.
+// The method "after" builds a table row. It appends the work, reads, writes and bytes per second to the given cells.
 func (r ratesView) after(cells ...any) table.Row {
-	return append(cells, fineRate(r.Reads), fineRate(r.Writes), bytesText(uint64(r.Bytes)))
+	return append(cells, fineRate(r.Work), fineRate(r.Reads), fineRate(r.Writes), bytesText(uint64(r.Bytes)))
 }
 
 // fineRate formats a rate. Below 10 per second it shows one decimal, and it never rounds a positive rate to zero.
@@ -259,10 +278,33 @@ func (k keyNameView) text() string {
 	if k.Cut {
 		text += "..."
 	}
-	if k.Etcd != "" {
-		text += " (etcd " + k.Etcd + ")"
+	var notes []string
+	switch {
+	case k.IsPrefix && k.Key == "":
+		text = "all keys"
+		notes = append(notes, "empty prefix")
+	case k.IsPrefix:
+		notes = append(notes, "prefix")
 	}
-	return text
+	if k.Etcd != "" {
+		notes = append(notes, "etcd "+k.Etcd)
+	}
+	if len(notes) == 0 {
+		return text
+	}
+	return text + " (" + strings.Join(notes, ", ") + ")"
+}
+
+func (k keyLoadView) row() table.Row {
+	shard, busiest := "-", "-"
+	if k.Shard != 0 {
+		shard = strconv.FormatUint(k.Shard, 10)
+	}
+	if len(k.Clients) > 0 {
+		busiest = k.Clients[0].text()
+	}
+	logins := viewEach(k.Users, func(user string) string { return loginText(user, strings.Join(k.TokenNames[user], ", ")) })
+	return append(k.after(k.text(), shard), cmp.Or(strings.Join(logins, ", "), "-"), busiest)
 }
 
 func loginText(user, tokenName string) string {

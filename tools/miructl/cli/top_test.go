@@ -3,6 +3,7 @@ package cli_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -48,7 +49,10 @@ func (f *fakeRouter) GetLoad(context.Context, *loadpb.GetLoadRequest) (*loadpb.G
 	return proto.CloneOf(f.load), nil
 }
 
-func (f *fakeRouter) ListClients(context.Context, *loadpb.ListClientsRequest) (*loadpb.ListClientsResponse, error) {
+func (f *fakeRouter) ListClients(_ context.Context, r *loadpb.ListClientsRequest) (*loadpb.ListClientsResponse, error) {
+	if k := r.Filter.Key; k != nil {
+		return &loadpb.ListClientsResponse{Total: 1, Clients: []*loadpb.Client{{Name: fmt.Sprintf("%x/%t/%s", k.Prefix, k.IsPrefix, k.Etcd)}}}, nil
+	}
 	return &loadpb.ListClientsResponse{Total: 3, Clients: []*loadpb.Client{{Router: "r:1", Protocol: "redis", Addr: "c:2", Name: "job", SentBytes: 2048}}}, nil
 }
 
@@ -68,19 +72,22 @@ var oneMissing = &loadpb.Coverage{Missing: []*loadpb.MissingRouter{{Addr: "old:7
 
 func TestTopShowsKeysAsTextAndNamesMissingRouters(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		traffic := &loadpb.Traffic{ReadsPerSecond: 400, WritesPerSecond: 0.02, BytesPerSecond: 2048}
+		traffic := &loadpb.Traffic{ReadsPerSecond: 400, WritesPerSecond: 0.02, BytesPerSecond: 2048, ExtraUnitsPerSecond: 600}
+		clients := []*loadpb.Client{{Router: "r:1", Protocol: "redis", Addr: "c:2", Name: "job", User: "ann", Traffic: traffic}}
 		key := &loadpb.Key{Prefix: []byte("a\x1b[2J\n\xff"), Length: 200}
-		ofEtcd := &loadpb.Key{Prefix: []byte("/pods/"), Length: 6, Etcd: "k8s"}
+		ofEtcd := &loadpb.Key{Prefix: []byte("/pods/"), Length: 6, Etcd: "k8s", IsPrefix: true}
 		run := startRouter(t, &loadpb.GetLoadResponse{
 			Coverage: oneMissing, Scope: &loadpb.Scope{Cluster: true, AllKeys: true},
-			Keys:         []*loadpb.KeyLoad{{Key: key, Shard: 3, Traffic: traffic, Users: []*loadpb.KeyUser{{User: "ann"}}}, {Key: ofEtcd, Shard: 4}},
+			Keys:    []*loadpb.KeyLoad{{Key: key, Shard: 3, Traffic: traffic, Users: []*loadpb.KeyUser{{User: "ann"}}, Clients: clients}, {Key: ofEtcd, Shard: 4}},
+			Clients: clients, Namespaces: []*loadpb.NamespaceLoad{{Name: "shop", Traffic: traffic}},
 			Users:        []*loadpb.Usage{{User: "ann", Traffic: traffic, QuotaRequestsPerSecond: 800, Throttled: true}},
 			SlowRequests: []*loadpb.SlowRequest{{Call: "get", Shard: 3, Outcome: "ok", TookUs: 1_500_000, StoreUs: 1_500_000}},
 		})
 		got := run("top")
 		for _, want := range []string{
-			`a\x1b[2J\n\xff... 3 400 0.1 2.0 KiB ann`, "ann 400 0.1 2.0 KiB 50% of 800 requests/s, throttled",
-			"get - - 3 ok 1500 ms 0 ms 0 ms 1500 ms", "leave out the names of other users.", "/pods/ (etcd k8s) 4",
+			`a\x1b[2J\n\xff... 3 1000 400 0.1 2.0 KiB ann c:2 (job)`, "ann 1000 400 0.1 2.0 KiB 50% of 800 requests/s, throttled",
+			"get - - 3 ok 1500 ms 0 ms 0 ms 1500 ms", "leave out the names of other users.", "/pods/ (prefix, etcd k8s) 4",
+			"shop 1000 400", "c:2 (job) redis ann 1000 400 0.1 2.0 KiB r:1",
 		} {
 			if !strings.Contains(strings.Join(strings.Fields(got.out), " "), want) {
 				t.Errorf("no %q in\n%s", want, got.out)
@@ -106,6 +113,11 @@ func TestExitCodesOfClientCommands(t *testing.T) {
 		run := startRouter(t, nil)
 		for line, want := range map[string]said{
 			"client ls":                            {0, "and 2 more", ""},
+			`client ls --key a\xff`:                {0, "61ff/false/", ""},
+			"client ls --prefix= --of-etcd k8s":    {0, " /true/k8s", ""},
+			`client ls --key a\q`:                  {2, "", "as miructl top shows it"},
+			"client ls --of-etcd k8s":              {2, "", "needs --key or --prefix"},
+			"client kill --prefix=":                {2, "", "--prefix is empty"},
 			"client ls --limit 0":                  {2, "", "positive"},
 			"client kill --of-user ann":            {0, "closed 2 connections", ""},
 			"client kill --of-user ann --dry-run":  {0, "2.0 KiB", ""},

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -25,8 +26,13 @@ func (c *Console) load(call *call) *kvpb.ErrorDetail {
 	return call.replyMessage(c.config.Load.GetLoad(call.asCaller(), &loadpb.GetLoadRequest{Limit: loadRows}))
 }
 
+// clients takes a loadpb.ClientFilter in JSON as the parameter "filter".
 func (c *Console) clients(call *call) *kvpb.ErrorDetail {
-	return call.replyMessage(c.config.Load.ListClients(call.asCaller(), &loadpb.ListClientsRequest{Limit: clientRows}))
+	filter := &loadpb.ClientFilter{}
+	if err := protojson.Unmarshal([]byte(cmp.Or(call.r.URL.Query().Get("filter"), "{}")), filter); err != nil {
+		return invalid("the filter is not a ClientFilter in JSON: load the page again")
+	}
+	return call.replyMessage(c.config.Load.ListClients(call.asCaller(), &loadpb.ListClientsRequest{Filter: filter, Limit: clientRows}))
 }
 
 func (c *Console) killClient(call *call) *kvpb.ErrorDetail {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
@@ -32,12 +33,13 @@ type trackedCall struct {
 	streamed      bool
 	streamedBytes int
 	slow          load.SlowPart
+	tally         work.Tally
 }
 
 // track returns the context for the work of a call, which must finish with [trackedCall.end].
 func (s *Server) track(ctx context.Context, method string, request any) (context.Context, *trackedCall) {
 	t := &trackedCall{config: &s.config, tenants: s.tenants, caller: guard.From(ctx), method: method, request: request, began: time.Now()}
-	return load.WithSlowPart(ctx, &t.slow), t
+	return work.WithTally(load.WithSlowPart(ctx, &t.slow), &t.tally), t
 }
 
 // tracked wraps the handler of a method. One with many requests tracks each of them itself.
@@ -101,16 +103,24 @@ func (t *trackedCall) end(response any, err error) {
 	if err != nil {
 		response = nil
 	}
-	var few [4]load.KeyUse
-	keys := appendKeys(few[:0], t.request, response)
-	if pick, ok := t.config.Recorder.Pick(len(keys)); ok {
-		q := load.Request{EtcdKeys: append([]load.KeyUse(nil), keys...), MessageBytes: sizeOf(t.request) + sizeOf(response) + t.streamedBytes}
-		if code == codes.OK || code == codes.Unavailable || code == codes.DeadlineExceeded { // A refusal makes no key look busy.
+	var few [4]load.Use
+	uses := appendUses(few[:0], t.request, response, false)
+	if pick, ok := t.config.Recorder.Pick(len(uses), t.tally.Extra()); ok {
+		q := load.Request{Uses: appendUses(nil, t.request, response, true)}
+		q.Uses[0].Bytes += t.streamedBytes
+		q.Refused = code != codes.OK && code != codes.Unavailable && code != codes.DeadlineExceeded
+		if !q.Refused {
 			q.Shard = t.shard()
 		}
 		t.config.Recorder.Add(pick, t.caller, q)
 	}
-	t.reportIfSlow(keys[0].Key, code)
+	t.reportIfSlow(uses[0].Key, code)
+}
+
+// sample counts a response with events for the watched key or prefix.
+func (d *delivery) sample() {
+	s, keys := d.watch.stream, d.watch.keys
+	s.server.config.Recorder.AddDelivery(s.caller, guard.Span{Start: []byte(keys.key), End: []byte(keys.end)}, !keys.isRange, len(d.events), d.bytes)
 }
 
 func (t *trackedCall) waitsForClients() bool {
@@ -143,63 +153,87 @@ func (t *trackedCall) reportIfSlow(key []byte, code codes.Code) {
 	t.config.Recorder.AddSlow(t.caller, key, s)
 }
 
-// appendKeys adds what a request reads and writes, and at least one element. A range counts for its start.
-func appendKeys(keys []load.KeyUse, request, response any) []load.KeyUse {
-	var use load.KeyUse
-	switch r := request.(type) {
-	case *pb.TxnRequest:
+// appendUses adds what a request reads and writes, and at least one element. Only a sampled call needs the sizes.
+func appendUses(uses []load.Use, request, response any, sized bool) []load.Use {
+	if txn, ok := request.(*pb.TxnRequest); ok {
 		result, _ := response.(*pb.TxnResponse)
-		if all := appendTxnKeys(keys, r, result); len(all) > len(keys) {
+		if all := appendTxnUses(uses, txn, result, sized); len(all) > len(uses) {
 			return all
 		}
-	case *pb.RangeRequest:
-		use.Key = r.Key
-	case *pb.WatchCreateRequest:
-		use.Key = r.Key
+	}
+	use := useOf(request)
+	if sized {
+		use.Bytes = sizeOf(request) + sizeOf(response)
+	}
+	return append(uses, use)
+}
+
+func useOf(request any) load.Use {
+	read, write := load.Use{Reads: 1}, load.Use{Writes: 1}
+	switch r := request.(type) {
+	case *pb.DeleteRangeRequest:
+		return ofKeys(write, r.GetKey(), r.GetRangeEnd())
+	case interface {
+		GetKey() []byte
+		GetRangeEnd() []byte
+	}: // Range, Compare and Watch
+		return ofKeys(read, r.GetKey(), r.GetRangeEnd())
 	case *v3electionpb.LeaderRequest:
-		use.Key = r.Name
-	case interface{ GetKey() []byte }: // Put, DeleteRange and Unlock
-		use = load.KeyUse{Key: r.GetKey(), Writes: true}
+		return ofKeys(read, r.Name, nil)
+	case interface{ GetKey() []byte }: // Put and Unlock
+		return ofKeys(write, r.GetKey(), nil)
 	case *v3lockpb.LockRequest:
-		use = load.KeyUse{Key: r.Name, Writes: true}
+		return ofKeys(write, r.Name, nil)
 	case *v3electionpb.CampaignRequest:
-		use = load.KeyUse{Key: r.Name, Writes: true}
+		return ofKeys(write, r.Name, nil)
 	case interface {
 		GetLeader() *v3electionpb.LeaderKey
 	}: // Proclaim and Resign
-		use = load.KeyUse{Key: r.GetLeader().GetName(), Writes: true}
+		return ofKeys(write, r.GetLeader().GetName(), nil)
 	case *pb.CompactionRequest, *pb.LeaseGrantRequest, *pb.LeaseRevokeRequest, *pb.LeaseKeepAliveRequest:
-		use.Writes = true
+		return write
 	}
-	return append(keys, use)
+	return read
 }
 
-// appendTxnKeys adds the comparisons and the branch that has run. Without a result it assumes the first branch.
-func appendTxnKeys(keys []load.KeyUse, txn *pb.TxnRequest, result *pb.TxnResponse) []load.KeyUse {
+// ofKeys reads etcd's notation of a key or range.
+func ofKeys(use load.Use, key, end []byte) load.Use {
+	switch string(end) {
+	case "":
+		use.Key = key
+		return use
+	case "\x00":
+		return use.OfRange(key, nil)
+	}
+	return use.OfRange(key, end)
+}
+
+// appendTxnUses adds the comparisons and the branch that has run. Without a result it assumes the first branch.
+func appendTxnUses(uses []load.Use, txn *pb.TxnRequest, result *pb.TxnResponse, sized bool) []load.Use {
 	for _, c := range txn.GetCompare() {
-		keys = append(keys, load.KeyUse{Key: c.GetKey()})
+		uses = appendUses(uses, c, nil, sized)
 	}
 	ops, results := txn.GetSuccess(), result.GetResponses()
 	if result != nil && !result.Succeeded {
 		ops = txn.GetFailure()
 	}
 	for i, op := range ops {
+		var got *pb.ResponseOp
+		if i < len(results) {
+			got = results[i]
+		}
 		switch op := op.GetRequest().(type) {
 		case *pb.RequestOp_RequestRange:
-			keys = append(keys, load.KeyUse{Key: op.RequestRange.GetKey()})
+			uses = appendUses(uses, op.RequestRange, got, sized)
 		case *pb.RequestOp_RequestPut:
-			keys = append(keys, load.KeyUse{Key: op.RequestPut.GetKey(), Writes: true})
+			uses = appendUses(uses, op.RequestPut, got, sized)
 		case *pb.RequestOp_RequestDeleteRange:
-			keys = append(keys, load.KeyUse{Key: op.RequestDeleteRange.GetKey(), Writes: true})
+			uses = appendUses(uses, op.RequestDeleteRange, got, sized)
 		case *pb.RequestOp_RequestTxn:
-			var nested *pb.TxnResponse
-			if i < len(results) {
-				nested = results[i].GetResponseTxn()
-			}
-			keys = appendTxnKeys(keys, op.RequestTxn, nested)
+			uses = appendTxnUses(uses, op.RequestTxn, got.GetResponseTxn(), sized)
 		}
 	}
-	return keys
+	return uses
 }
 
 // Watches returns the number of watches that the etcd in a namespace has on this router.

@@ -18,6 +18,13 @@ import (
 	"github.com/miruvor/miruvor/router"
 )
 
+func nameOf(k *loadpb.Key) string {
+	if k.IsPrefix {
+		return string(k.Prefix) + "*"
+	}
+	return string(k.Prefix)
+}
+
 func TestTopShowsTheCallsAndKeysOfClients(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		p := openPort(t, router.Config{SlowRequest: time.Millisecond})
@@ -40,6 +47,8 @@ func TestTopShowsTheCallsAndKeysOfClients(t *testing.T) {
 			err = stream.RecvMsg(&pb.AuthEnableRequest{})
 		}
 		p.watch(p.conn, "/watched")
+		_, err = p.kv.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("/old/"), RangeEnd: []byte("/old0")})
+		p.must(err)
 		_, err = pb.NewLeaseClient(p.conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 600})
 		p.must(err)
 		if _, err := p.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("/refused"), Lease: 1}); err == nil {
@@ -50,7 +59,7 @@ func TestTopShowsTheCallsAndKeysOfClients(t *testing.T) {
 		p.must(err)
 		var keys, calls []string
 		for _, k := range r.Keys {
-			keys = append(keys, fmt.Sprintf("%s %s %t %t", k.Key.Etcd, k.Key.Prefix, k.Traffic.ReadsPerSecond > 0, k.Traffic.WritesPerSecond > 0))
+			keys = append(keys, fmt.Sprintf("%s %s %t %t", k.Key.Etcd, nameOf(k.Key), k.Traffic.ReadsPerSecond > 0, k.Traffic.WritesPerSecond > 0))
 		}
 		for _, s := range r.SlowRequests {
 			calls = append(calls, fmt.Sprintf("%s(%s) %s", s.Call, s.Key.GetPrefix(), s.Outcome))
@@ -60,11 +69,13 @@ func TestTopShowsTheCallsAndKeysOfClients(t *testing.T) {
 		}
 		slices.Sort(keys)
 		slices.Sort(calls)
-		want := []string{"etcd / true false", "etcd /else false true", "etcd /p true false", "etcd /put true true", "etcd /watched true false"}
+		want := []string{"etcd /* true false", "etcd /else false true", "etcd /old/* false true", "etcd /put true true", "etcd /watched true false"}
 		if !slices.Equal(keys, want) {
 			t.Errorf("the keys are %q, want %q", keys, want)
 		}
-		want = []string{"LeaseGrant() ok", "Put(/put) ok", "Put(/refused) notfound", "Range(/) ok", "RangeStream(/p) ok", "Txn(/put) ok", "Watch(/watched) ok"}
+		want = []string{
+			"DeleteRange(/old/) ok", "LeaseGrant() ok", "Put(/put) ok", "Put(/refused) notfound", "Range(/) ok", "RangeStream(/) ok", "Txn(/put) ok", "Watch(/watched) ok",
+		}
 		if !slices.Equal(calls, want) {
 			t.Errorf("the slow calls are %q, want %q", calls, want)
 		}

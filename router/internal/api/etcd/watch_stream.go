@@ -378,6 +378,7 @@ func (s *watchStream) deliver(d *delivery) error {
 			revision = d.revision
 		}
 		w.sentEvents, s.newest = true, max(s.newest, revision)
+		d.sample()
 		if err := s.sendEvents(d, s.server.header(s.space, revision)); err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
@@ -42,7 +43,7 @@ type Config struct {
 	// Read sends a get under the router's own identity, and waits for the response.
 	Read func(*kvpb.Request) *kvpb.Response
 	// Sample records one of a job's requests in the router's load statistics.
-	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
+	Sample func(caller *guard.Caller, r *kvpb.Request, response *kvpb.Response, extra work.Units)
 	// Log receives what scripts write with redis.log.
 	Log *slog.Logger
 }

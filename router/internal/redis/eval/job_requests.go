@@ -118,6 +118,7 @@ func (j *Job) prefetch(requests []commands.KeyRequest) error {
 func (j *Job) Do(req commands.KeyRequest) (*kvpb.Response, error) { return j.do(&req) }
 
 func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
+	before := j.tx.Worked()
 	response, err := j.evaluate(req)
 	if err != nil || j.tx.Dry() {
 		return response, err
@@ -125,7 +126,7 @@ func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 	j.noteResponse(req, response)
 	j.activity.Lookups.Count(response)
 	j.activity.Lookups.CountWrites(req, response)
-	j.config().Sample(j.Caller(), req.Key, req.Request, response)
+	j.config().Sample(j.Caller(), req.Request, response, j.tx.Worked()-before)
 	if req.Write {
 		j.trafficBytes += req.Request.SizeVT()
 		j.storage.add(j.Caller(), req, response)

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -154,6 +154,7 @@ type chainedRequests struct {
 	// responses holds the results of the job's last run, and reservation holds the quota that was reserved for its
 	// writes.
 	responses   []*kvpb.Response
+	worked      []work.Units // for each response
 	reservation *guard.Reservation
 }
 
@@ -187,8 +188,9 @@ func (r *chainedRequests) run(ctx context.Context, tx *optimistic.Tx) error {
 	}
 	caller, size := r.chain.client.Caller, 0
 	var growth guard.Growth
-	r.responses = r.responses[:0]
+	r.responses, r.worked = r.responses[:0], r.worked[:0]
 	for _, req := range r.link.Requests {
+		before := tx.Worked()
 		response, err := tx.Do(req.Request)
 		if err != nil {
 			return err
@@ -200,7 +202,7 @@ func (r *chainedRequests) run(ctx context.Context, tx *optimistic.Tx) error {
 		if mayHaveMetLimit(tx, response) || !r.hold(size) {
 			return errLeftChain
 		}
-		r.responses = append(r.responses, response)
+		r.responses, r.worked = append(r.responses, response), append(r.worked, tx.Worked()-before)
 		if caller.LimitsStorage() {
 			growth.Add(req.Request, guard.NoMove)
 			growth.AddDeliveries(req.Request, response)
@@ -265,7 +267,7 @@ func (r *chainedRequests) respond(err error) {
 			req.Respond(kvpb.ErrorResponse(cmp.Or(kvpb.DetailOf(err), kvpb.Detail(kvpb.Reason_REASON_FAULT, "%v", err))))
 			continue
 		}
-		r.chain.executor.config.Sample(caller, request.Key(req.Request), req.Request, r.responses[i])
+		r.chain.executor.config.Sample(caller, req.Request, r.responses[i], r.worked[i])
 		if caller.Metered() {
 			caller.ChargeResponse(r.responses[i].SizeVT())
 		}

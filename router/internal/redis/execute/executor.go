@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -34,8 +35,8 @@ type Config struct {
 	// Budget is the memory for commands and replies.
 	Budget *budget.Budget
 	// Sample adds a request to the router's load statistics. The Executor calls it for requests that have run as
-	// jobs. Those requests bypass Config.Store, and would otherwise go uncounted.
-	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
+	// jobs or in groups, and so have not reached Config.Store under their client's identity.
+	Sample func(caller *guard.Caller, r *kvpb.Request, response *kvpb.Response, extra work.Units)
 	// RetryTime limits how long a transaction is retried after conflicts. During that time it may switch back and
 	// forth between two strategies: running as a job, and taking locks.
 	RetryTime time.Duration

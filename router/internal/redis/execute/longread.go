@@ -45,6 +45,9 @@ func (x *execution) awaitPart(r *kvpb.Request) *kvpb.Response {
 	responses := make(chan *kvpb.Response, 1)
 	x.executor.config.Store.StartUntil(ctx, r, x.deadline, func(response *kvpb.Response) { responses <- response })
 	response := <-responses
+	if further {
+		x.executor.config.Sample(x.client.Caller, r, response, 0)
+	}
 	if further && x.client.Caller.Metered() {
 		x.client.Caller.ChargeResponse(response.SizeVT())
 	}

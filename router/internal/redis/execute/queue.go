@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -81,6 +82,7 @@ func (x *execution) enqueue() {
 	keys, read := keysOf(x.request)
 	runs := 0
 	var response *kvpb.Response
+	var worked work.Units
 	e.submit(x.client, &optimistic.Job{
 		User: x.user, Keys: keys, Overwrites: len(read) == 0, JoinsOnly: x.ops && x.strategy != editing,
 		Deadline: x.deadline, Extended: x.extended,
@@ -92,7 +94,9 @@ func (x *execution) enqueue() {
 			if err := tx.Prefetch(read); err != nil {
 				return err
 			}
+			before := tx.Worked()
 			response, err = x.runIn(tx)
+			worked = tx.Worked() - before
 			return err
 		},
 		Done: func(err error) {
@@ -102,7 +106,7 @@ func (x *execution) enqueue() {
 				x.handleJobError(err)
 				return
 			}
-			e.config.Sample(caller, keys[0], x.request, response)
+			e.config.Sample(caller, x.request, response, worked)
 			if caller.Metered() {
 				caller.ChargeResponse(response.SizeVT())
 			}

@@ -1,6 +1,10 @@
 package execute
 
 import (
+	"context"
+	"math"
+
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/write"
@@ -47,7 +51,7 @@ func (e *Executor) readRun(c *Client, txn *kvpb.TxnRequest) (*kvpb.Response, Div
 		}
 	}
 	if alone {
-		result = e.sendRun(c, txn, true)
+		result = e.sendRun(c.Context, txn, true)
 	}
 	// Fewer keys are more likely to stay unchanged between their two fetches (X12).
 	if ReadMetLimit(result.Response) || (result.Refusal() == transact.Busy && len(txn.ThenOps) > maxReadsByShard) {
@@ -60,11 +64,11 @@ func (e *Executor) readRun(c *Client, txn *kvpb.TxnRequest) (*kvpb.Response, Div
 // conflicts it does not, because the runs of the group would then abort each other too.
 func (e *Executor) commitRun(c *Client, txn *kvpb.TxnRequest) transact.Result {
 	if c.Caller.LimitsStorage() { // The connection has sized the run to what its quota allows at once.
-		return e.sendRun(c, txn, false)
+		return e.sendRun(c.Context, txn, false)
 	}
 	result, shared := e.sendInGroup(c, txn, false)
 	if why := result.Refusal(); shared && why != transact.NotRefused && why != transact.LockedOut {
-		return e.sendRun(c, txn, false)
+		return e.sendRun(c.Context, txn, false)
 	}
 	return result
 }
@@ -72,17 +76,38 @@ func (e *Executor) commitRun(c *Client, txn *kvpb.TxnRequest) transact.Result {
 func (e *Executor) sendInGroup(c *Client, txn *kvpb.TxnRequest, onlyReads bool) (result transact.Result, shared bool) {
 	login, _ := c.Caller.LoggedIn()
 	result, shared = e.runs.do(laneID{c.Namespace, login, onlyReads}, newRun(txn, onlyReads, c.answerBytes),
-		func(all *kvpb.TxnRequest) transact.Result { return e.sendRun(c, all, onlyReads) })
-	if answered := result.Response.GetTxn(); answered != nil {
-		c.answerBytes = answered.SizeVT() / len(txn.ThenOps)
+		func(all *kvpb.TxnRequest) transact.Result {
+			if len(all.ThenOps) == len(txn.ThenOps) {
+				return e.sendRun(c.Context, all, onlyReads)
+			}
+			return e.sendShared(c.Context, all, onlyReads)
+		})
+	answered := result.Response.GetTxn()
+	if answered == nil {
+		return result, shared
+	}
+	c.answerBytes = answered.SizeVT() / len(txn.ThenOps)
+	if shared {
+		e.config.Sample(c.Caller, txnRequest(txn), result.Response, work.Units(result.Response.Work))
 	}
 	return result, shared
 }
 
-func (e *Executor) sendRun(c *Client, txn *kvpb.TxnRequest, onlyReads bool) transact.Result {
+// sendShared returns the extra work in the response. The load statistics would otherwise count the runs of all connections
+// for the one that sends them.
+func (e *Executor) sendShared(ctx context.Context, txn *kvpb.TxnRequest, onlyReads bool) transact.Result {
+	var tally work.Tally
+	result := e.sendRun(work.WithTally(ctx, &tally), txn, onlyReads)
+	if result.Response.GetTxn() != nil {
+		result.Response.Work = uint32(min(tally.Extra(), math.MaxUint32))
+	}
+	return result
+}
+
+func (e *Executor) sendRun(ctx context.Context, txn *kvpb.TxnRequest, onlyReads bool) transact.Result {
 	results := make(chan transact.Result, 1)
 	o := transact.Options{NoVersions: true, FailFast: true, MaxAborts: maxRunAborts, NoLocks: onlyReads}
-	e.config.Store.StartTxn(c.Context, txnRequest(txn), o, func(r transact.Result) { results <- r })
+	e.config.Store.StartTxn(ctx, txnRequest(txn), o, func(r transact.Result) { results <- r })
 	return <-results
 }
 

@@ -59,7 +59,9 @@ type group struct {
 	runs    int
 	started chan struct{}
 	done    chan struct{}
-	result  transact.Result // set before done is closed
+	// These are set before done is closed. workPerByte divides the response's extra work among the runs.
+	result      transact.Result
+	workPerByte float64
 }
 
 // newRun expects answers of the given size, which is zero if unknown.
@@ -84,6 +86,9 @@ func (q *runGroups) do(id laneID, r run, send func(*kvpb.TxnRequest) transact.Re
 		<-g.started
 		timer.Stop()
 		g.result = send(&kvpb.TxnRequest{NonAtomic: true, StopAtLimit: true, ThenOps: g.ops})
+		if r := g.result.Response; r.GetWork() > 0 {
+			g.workPerByte = float64(r.Work) / float64(g.bytes+r.SizeVT())
+		}
 		q.end(id, g)
 		close(g.done)
 	}
@@ -93,7 +98,11 @@ func (q *runGroups) do(id laneID, r run, send func(*kvpb.TxnRequest) transact.Re
 		return g.result, g.runs > 1
 	}
 	own := &kvpb.TxnResponse{Succeeded: true, Applied: true, Answers: all.Answers[at : at+len(r.ops)]}
-	return transact.Result{Response: &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: own}}}, true
+	response := &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: own}}
+	if g.workPerByte > 0 {
+		response.Work = uint32(g.workPerByte * float64(r.bytes+own.SizeVT()))
+	}
+	return transact.Result{Response: response}, true
 }
 
 // join returns the run's group, and the index of the run's first operation there.

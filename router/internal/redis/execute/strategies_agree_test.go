@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -84,7 +85,7 @@ func newScene(t *testing.T) *scene {
 	})
 	e := execute.New(execute.Config{
 		Store: store, Runner: runner, Budget: memory, RetryTime: time.Minute,
-		Sample: func(*guard.Caller, []byte, *kvpb.Request, *kvpb.Response) {},
+		Sample: func(*guard.Caller, *kvpb.Request, *kvpb.Response, work.Units) {},
 	})
 	client := &execute.Client{Context: t.Context(), Caller: guard.Open().NewCaller(protocol.Redis, nil), Abandoned: func() bool { return false }}
 	return &scene{t, e, client, memory}

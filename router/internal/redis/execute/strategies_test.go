@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
@@ -82,7 +83,7 @@ func strategiesOfMSET(t *testing.T, results ...transact.Result) (strategies stri
 	})
 	e := execute.New(execute.Config{
 		Store: store, Runner: runner, Budget: &budget.Budget{Max: 1 << 20}, RetryTime: time.Minute,
-		Sample: func(*guard.Caller, []byte, *kvpb.Request, *kvpb.Response) {},
+		Sample: func(*guard.Caller, *kvpb.Request, *kvpb.Response, work.Units) {},
 	})
 	responses := make(chan *kvpb.Response, 2)
 	var puts []execute.Request

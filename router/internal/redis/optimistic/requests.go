@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -98,6 +99,7 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 	evaluator.LongStrings = &tx.records
 	out, err := evaluator.Apply(c)
 	tx.opRefusal = evaluator.OpRefusal
+	tx.worked += work.Units(evaluator.Work)
 	tx.pacer.AddWork(evaluator.Work)
 	tx.commitCost.add(evaluator.Work, tx.records.changedBy)
 	tx.commitCost.createdBytes += evaluator.Created
@@ -106,6 +108,10 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 	}
 	return out, tx.enlargeIfDue()
 }
+
+// Worked returns the work of the ops on collections so far. The difference between two results is the work of the
+// requests between them.
+func (tx *Tx) Worked() work.Units { return tx.worked }
 
 // OpRefusal returns the reason for which the op of the last request was refused, or zero if it was not.
 func (tx *Tx) OpRefusal() collection.Reason { return tx.opRefusal }

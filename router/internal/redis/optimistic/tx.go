@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
@@ -108,6 +109,7 @@ type Tx struct {
 	records records
 	// opRefusal is the reason for which the op of the job's last request was refused, or zero.
 	opRefusal collection.Reason
+	worked    work.Units
 	// pacer shares the CPU between this run and others.
 	pacer scheduler.Pacer
 	// savepoint can undo the job's current command.

@@ -1,6 +1,8 @@
 package resp
 
 import (
+	"context"
+
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
 	"github.com/miruvor/miruvor/internal/redislimit"
@@ -10,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 const errFlushDisabled = "ERR flushing is disabled: start the router with --redis-allow-flush to allow FLUSHALL and FLUSHDB, " +
@@ -104,7 +107,7 @@ func prefixSpan(prefix []byte) guard.Span {
 }
 
 // deleteSpans deletes the keys in the spans, which all have the prefix.
-func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) *kvpb.ErrorDetail {
+func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) (d *kvpb.ErrorDetail) {
 	c := l.conn
 	if c.tracker != nil {
 		c.tracker.Flush()
@@ -112,5 +115,8 @@ func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) *kvpb.ErrorDeta
 	if len(prefix) == 0 {
 		c.server.config.Log.Warn("deleting all keys for FLUSHALL or FLUSHDB", "client", c.net.RemoteAddr())
 	}
-	return c.server.config.Store.Flush(c.ctx, rangesOf(spans))
+	c.sampleWhole(c.ctx, load.Use{Key: prefix, IsPrefix: true, Writes: 1}, func(ctx context.Context) {
+		d = c.server.config.Store.Flush(ctx, rangesOf(spans))
+	})
+	return d
 }

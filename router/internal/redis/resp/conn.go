@@ -137,6 +137,7 @@ type conn struct {
 func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	caller := s.config.Guard.NewCaller(protocol.Redis, nc.RemoteAddr())
 	caller.SetDefaultNamespace(s.config.Namespace)
+	load.AttachCaller(nc.LocalAddr(), caller)
 	slowPart := &load.SlowPart{}
 	ctx = guard.With(load.WithSlowPart(ctx, slowPart), caller)
 	c := &conn{id: id, server: s, net: nc, caller: caller, created: time.Now(), ctx: ctx, slowPart: slowPart}
@@ -157,7 +158,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.clientInfo.proto = 2
 	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordTime)
 	c.ticket.of = s.tickets
-	c.batch.meter, c.batch.ticket = &c.meter, &c.ticket
+	c.batch.meter, c.batch.ticket, c.batch.sampleRepeats = &c.meter, &c.ticket, c.sampleRepeats
 	c.batch.order = totalOrder{shardOf: s.config.ShardOf, ignoresOwnWrites: c.ignoresOwnWrites}
 	c.enter(guard.Namespace{})
 	c.queued.Store(-1)

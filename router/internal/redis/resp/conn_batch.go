@@ -55,6 +55,8 @@ type batch struct {
 	ticket   *ticket
 	seed     maphash.Seed
 
+	sampleRepeats func(*slot)
+
 	calls []call
 	refs  []ref
 	// slots[:used] holds the batch's store requests and their responses. The remaining slots are kept for reuse.
@@ -216,6 +218,7 @@ func (b *batch) place(req batchRequest) ref {
 		return s.addRead(&req.KeyRequest)
 	}
 	if !req.Write {
+		s.repeats++
 		return ref{s, 0}
 	}
 	if s.merged == nil {
@@ -375,10 +378,13 @@ func (b *batch) clear() {
 	b.returning.adapt(b.slots[:b.used])
 	b.order.run, b.order.closed = run{}, false
 	for _, s := range b.slots[:b.used] {
+		if s.repeats > 0 {
+			b.sampleRepeats(s)
+		}
 		s.release()
 		s.response.Store(nil)
 		s.batchRequest = batchRequest{}
-		s.merged, s.reads, s.readsAlone = nil, nil, false
+		s.merged, s.reads, s.readsAlone, s.repeats = nil, nil, false, 0
 	}
 	clear(b.calls)
 	clear(b.refs)

@@ -19,6 +19,7 @@ type slot struct {
 	reads *kvpb.TxnRequest
 	// readsAlone is set once one of those ops has run again. The later ones must not show an older state.
 	readsAlone bool
+	repeats    int // how many later reads of the key share this one
 	response   atomic.Pointer[kvpb.Response]
 	held       int // how many bytes are reserved for the response in the memory budget s.heldIn
 	// wanted is the size of the values in the response, in bytes. It is set even if the response was dropped for lack

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
@@ -159,12 +160,16 @@ func (l *listing) count() (n int64, err error) {
 		return n, err
 	}
 	err = l.conn.whileConnected(func(ctx context.Context) (err error) {
-		n, err = l.conn.server.keyCounter.count(guard.Trusted(ctx), func(ctx context.Context) (n int64, err error) {
-			err = l.scanOneState(ctx, []guard.Span{{}}, 0, func(*kvpb.Record) bool { n++; return true })
-			return n, err
+		l.conn.sampleWhole(guard.Trusted(ctx), load.Use{IsPrefix: true, Reads: 1}, func(ctx context.Context) {
+			n, err = l.conn.server.keyCounter.count(ctx, l.countAll)
 		})
 		return err
 	})
+	return n, err
+}
+
+func (l *listing) countAll(ctx context.Context) (n int64, err error) {
+	err = l.scanOneState(ctx, []guard.Span{{}}, 0, func(*kvpb.Record) bool { n++; return true })
 	return n, err
 }
 
@@ -173,12 +178,14 @@ func (l *listing) count() (n int64, err error) {
 //   - The command runs in a job, whose uncommitted writes must be counted too.
 //   - The database is in the root namespace.
 //   - The user may read only some of the keys.
-func (l *listing) readCounter(readable guard.Spans) (int64, error) {
+func (l *listing) readCounter(readable guard.Spans) (n int64, err error) {
 	k := l.database.Keyspace
 	if l.job != nil || k.Namespace.IsRoot() || !readable.Covers(spansOf(k)) {
 		return 0, guard.ErrNoCounters
 	}
-	n, err := l.conn.server.config.Store.CountKeys(l.conn.ctx, k)
+	l.conn.sampleWhole(l.conn.ctx, load.Use{Key: k.Prefix(), IsPrefix: true, Reads: 1}, func(ctx context.Context) {
+		n, err = l.conn.server.config.Store.CountKeys(ctx, k)
+	})
 	return n, explainState(err)
 }
 

@@ -112,12 +112,12 @@ func New(c Config) (*Server, error) {
 		Shards: func() int { return c.Store.Status().Shards },
 	})
 	s.executor = execute.New(execute.Config{
-		Store: c.Store, Runner: s.runner, Budget: &s.budget, Sample: s.sampleInJob, RetryTime: c.RetryTime,
+		Store: c.Store, Runner: s.runner, Budget: &s.budget, Sample: s.sampleShared, RetryTime: c.RetryTime,
 		PerKey: c.MultiKey == MultiKeyPerKey, SplitMulti: c.SplitMulti,
 	})
 	s.evaluator = eval.New(eval.Config{
 		Mesh: c.Mesh, Runner: s.runner, Budget: &s.budget, Buffers: &s.buffers, MaxMonitorBytes: maxMonitorBytes,
-		RunTime: c.RunTime, RetryTime: c.RetryTime, RequestTimeout: c.Store.Timeout, Sample: s.sampleInJob, Read: s.readInternal,
+		RunTime: c.RunTime, RetryTime: c.RetryTime, RequestTimeout: c.Store.Timeout, Sample: s.sampleShared, Read: s.readInternal,
 		CacheBytes: caches.Scripts, Account: c.Memory.Scripts, Log: c.Log,
 	})
 	s.tracking = tracking.NewTable(caches.Tracking)

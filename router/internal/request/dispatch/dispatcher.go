@@ -289,6 +289,7 @@ func (d *Dispatcher) release(f *flight) {
 func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	f.correctReservation(r)
 	d.release(f)
+	f.tally()
 	if f.step != nil {
 		return // Record no metrics for a step of a transaction. The transaction as a whole is recorded instead.
 	}
@@ -305,9 +306,7 @@ func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	if got := r.GetTxn(); got != nil {
 		f.caller.NoteSpreadExcess(f.name, layout.ExcessOfBranches(f.req.GetTxn(), got, d.shardOf))
 	}
-	if pick, ok := d.recorder.Pick(int(f.keys)); ok {
-		f.sample(pick, r)
-	}
+	f.sample(r)
 	s := f.stages()
 	d.metrics.record(f, r, s)
 	if d.slow.isSlow(s) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -11,20 +12,28 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// sample adds a finished request to the router's load statistics. Only a sample of all requests is recorded, and the
-// caller has already selected this one with Recorder.Pick.
-func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
-	if namesRecords(f.caller) {
+// tally passes the extra work of a request to the listener that records the whole call, if there is one. The steps of a
+// transaction do that for themselves.
+func (f *flight) tally() {
+	if f.cost.work > 0 && f.txn == nil {
+		work.TallyOf(f.ctx).Add(work.Units(f.cost.work))
+	}
+}
+
+// sample may add a finished request to the router's load statistics.
+func (f *flight) sample(r *kvpb.Response) {
+	d := f.dispatcher
+	pick, ok := d.recorder.Pick(int(f.keys), work.Units(f.cost.work))
+	if !ok || namesRecords(f.caller) || work.TallyOf(f.ctx) != nil {
 		return
 	}
-	q := load.Request{Request: f.req, Response: r}
-	if f.attempts.Route != nil {
+	q := load.Request{Request: f.req, Response: r, Refused: f.attempts.Route == nil}
+	if f.txn != nil && f.txn.result.Shards > 1 {
+		q.ShardOf = d.shardOf
+	} else if !q.Refused {
 		q.Shard = f.attempts.Route.Shard
 	}
-	if f.txn != nil && f.txn.result.Shards > 1 {
-		q.Routes = f.dispatcher.cache.Table()
-	}
-	f.dispatcher.recorder.Add(pick, f.caller, q)
+	d.recorder.Add(pick, f.caller, q)
 }
 
 // namesRecords reports whether a caller's requests have the records of its protocol in place of its keys. The listener then

@@ -28,6 +28,9 @@ type Config struct {
 	RingBytes int
 	// Timeout is how long a shard may be unavailable before its watches end with an error.
 	Timeout time.Duration
+	// Sample adds a message of changes to the load statistics. If "exact" is set, the watch is of the span's first key only.
+	// It may be nil.
+	Sample  func(caller *guard.Caller, watched guard.Span, exact bool, changes, bytes int)
 	Metrics prometheus.Registerer
 }
 

@@ -75,14 +75,23 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 	// sent, so that other watches find them in the cache meanwhile.
 	runtime.KeepAlive(reads)
 	w.hub.metrics.changes.Add(float64(len(events)))
-	// Count the sent changes against the client's rate quota. Events with the cause STATE are not changes, but
-	// existing records that a watch sends when it starts. Skip those, because they were already counted when they
-	// were read.
-	if w.caller.Metered() && len(events) > 0 && events[0].change.Cause != kvpb.ChangeCause_CHANGE_CAUSE_STATE {
+	// Events with the cause STATE are not changes, but existing records that a watch sends when it starts. They were
+	// already counted when they were read.
+	if len(events) > 0 && events[0].change.Cause != kvpb.ChangeCause_CHANGE_CAUSE_STATE {
+		w.countSent(len(events), bytes)
+	}
+	return nil
+}
+
+// countSent counts a message of changes in the load statistics, and against the client's rate quota.
+func (w *watch) countSent(changes, bytes int) {
+	if sample := w.hub.config.Sample; sample != nil {
+		sample(w.caller, w.selection.span, w.selection.exact, changes, bytes)
+	}
+	if w.caller.Metered() {
 		w.caller.ChargeResponse(bytes)
 		w.caller.Pace(w.ctx)
 	}
-	return nil
 }
 
 func (w *watch) send(m *kvpb.WatchResponse, charged int) error {

@@ -28,11 +28,11 @@ import (
 //
 // Many methods take an argument "action", which names the command or call in the audit log.
 type Caller struct {
-	guard    *Guard // nil if the caller's permissions do not depend on the policy
-	protocol *protocol.Protocol
-	remote   fmt.Stringer
-	view     atomic.Pointer[view]
-	reportTo *atomic.Pointer[access.Login] // set by ReportLoginTo; may be nil
+	guard      *Guard // nil if the caller's permissions do not depend on the policy
+	protocol   *protocol.Protocol
+	remote     fmt.Stringer
+	view       atomic.Pointer[view]
+	connection *Connection // may be nil
 	// ClaimConnection counts a connection towards its namespace's connection limit. "claimed" is the caller's view at
 	// that time. ClaimConnection needs to act again only if a login or a new policy has replaced the view.
 	claimed atomic.Pointer[view]
@@ -200,8 +200,8 @@ func (c *Caller) current() *view {
 	defer c.mu.Unlock()
 	v = c.selectedView()
 	c.view.Store(v)
-	if c.reportTo != nil && v.err == nil {
-		c.reportTo.Store(&v.login)
+	if c.connection != nil && v.err == nil {
+		c.connection.Login.Store(&v.login)
 	}
 	return v
 }

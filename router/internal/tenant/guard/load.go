@@ -32,6 +32,16 @@ func (v Viewer) SeesCluster() bool { return v.user == nil || v.user.Monitors() }
 // SeesAllUsers reports whether the viewer may see the names and addresses of other users.
 func (v Viewer) SeesAllUsers() bool { return v.user == nil || v.user.Administers() }
 
+// SeesConnections reports whether the viewer may see the connections of all clients. The tenant of an open cluster may not.
+func (v Viewer) SeesConnections() bool {
+	return v.user == nil || (v.user.Administers() && v.user.Namespace() == nil)
+}
+
+// SeesNamespace reports whether a viewer that sees the cluster may see the name of the namespace with a prefix.
+func (v Viewer) SeesNamespace(prefix []byte) bool {
+	return v.user == nil || v.user.Namespace() == nil || v.SeesKey(prefix, true)
+}
+
 // SeesUser reports whether the viewer may see a user's name, addresses and quota.
 func (v Viewer) SeesUser(name string) bool {
 	return v.SeesAllUsers() || (v.user.Name() == name && !v.user.ConfinedByToken())
@@ -77,9 +87,23 @@ func (c *Caller) LoggedIn() (login access.Login, authenticated bool) {
 	return access.Login{User: cmp.Or(v.login.User, access.DefaultUser), TokenName: v.login.TokenName}, true
 }
 
-// ReportLoginTo publishes the client's login to other goroutines, each time the client authenticates. The login may be
-// empty in an open cluster. Call ReportLoginTo before the first permission check.
-func (c *Caller) ReportLoginTo(login *atomic.Pointer[access.Login]) { c.reportTo = login }
+// Connection is what the callers of one network connection share with the list of clients.
+type Connection struct {
+	ID uint64
+	// Login is set each time a caller authenticates. The login may be empty in an open cluster.
+	Login atomic.Pointer[access.Login]
+}
+
+// SetConnection must be called before the first permission check.
+func (c *Caller) SetConnection(to *Connection) { c.connection = to }
+
+// ConnectionID returns zero for a caller without a connection.
+func (c *Caller) ConnectionID() uint64 {
+	if c.connection == nil {
+		return 0
+	}
+	return c.connection.ID
+}
 
 // Credentials returns the client's identity, for forwarding a call to another router. For a password or a token, it
 // returns an Authorization header. For a client with only a TLS certificate, it returns the certificate's user name.

@@ -85,7 +85,7 @@ func (c *Caller) withOwnSelected(v *view) *Caller {
 	defer c.mu.Unlock()
 	own := &Caller{
 		guard: c.guard, protocol: c.protocol, remote: c.remote, credentials: c.credentials, certificate: c.certificate, verified: c.verified,
-		selection: &selection{},
+		connection: c.connection, selection: &selection{},
 	}
 	own.view.Store(own.selection.apply(v))
 	return own

@@ -23,8 +23,9 @@ import (
 // Connections holds the open client connections of all listeners of a router. The zero value is
 // ready, and safe for concurrent use.
 type Connections struct {
-	mu   sync.Mutex
-	open map[*conn]struct{}
+	mu     sync.Mutex
+	open   map[uint64]*conn
+	lastID uint64
 }
 
 // Session is the protocol-specific state of a connection. Any goroutine may call its methods.
@@ -44,7 +45,7 @@ type conn struct {
 	protocol string
 	opened   time.Time
 	local    localAddr
-	login    atomic.Pointer[access.Login] // of the last gRPC or HTTP call
+	link     guard.Connection
 	// "session" is the connection's protocol-specific state. It is nil for gRPC and HTTP.
 	session  atomic.Pointer[Session]
 	ofRouter atomic.Bool // another router has opened the connection
@@ -85,9 +86,11 @@ func (l trackedListener) Accept() (net.Conn, error) {
 	l.all.mu.Lock()
 	defer l.all.mu.Unlock()
 	if l.all.open == nil {
-		l.all.open = map[*conn]struct{}{}
+		l.all.open = map[uint64]*conn{}
 	}
-	l.all.open[c] = struct{}{}
+	l.all.lastID++
+	c.link.ID = l.all.lastID
+	l.all.open[c.link.ID] = c
 	return c, nil
 }
 
@@ -95,7 +98,7 @@ func (c *conn) LocalAddr() net.Addr { return &c.local }
 
 func (c *conn) Close() error {
 	c.owner.mu.Lock()
-	delete(c.owner.open, c)
+	delete(c.owner.open, c.link.ID)
 	c.owner.mu.Unlock()
 	return c.TCPConn.Close()
 }
@@ -117,11 +120,11 @@ func connOfCall(ctx context.Context) *conn {
 	return connOf(ctx.Value(http.LocalAddrContextKey))
 }
 
-// AttachCaller links a Caller to its connection, so that the list of clients can show the connection's user. To
-// identify the connection, pass the result of its LocalAddr method as "local".
+// AttachCaller links a Caller to its connection, so that the list of clients can show the connection's user and
+// traffic. To identify the connection, pass the result of its LocalAddr method as "local".
 func AttachCaller(local any, caller *guard.Caller) {
 	if c := connOf(local); c != nil {
-		caller.ReportLoginTo(&c.login)
+		caller.SetConnection(&c.link)
 	}
 }
 
@@ -151,10 +154,17 @@ func (all *Connections) count() int {
 	return len(all.open)
 }
 
+// find returns nil if the connection has been closed.
+func (all *Connections) find(id uint64) *conn {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return all.open[id]
+}
+
 // list returns the connections, oldest first.
 func (all *Connections) list() []*conn {
 	all.mu.Lock()
-	list := slices.Collect(maps.Keys(all.open))
+	list := slices.Collect(maps.Values(all.open))
 	all.mu.Unlock()
 	slices.SortFunc(list, func(a, b *conn) int { return a.opened.Compare(b.opened) })
 	return list
@@ -164,7 +174,7 @@ func (all *Connections) list() []*conn {
 // but not the traffic statistics.
 func (c *conn) describe(router string) *loadpb.Client {
 	d := &loadpb.Client{Router: router, Protocol: c.protocol, Addr: c.RemoteAddr().String(), AgeMs: time.Since(c.opened).Milliseconds()}
-	if login := c.login.Load(); login != nil {
+	if login := c.link.Login.Load(); login != nil {
 		d.User, d.TokenName = cmp.Or(login.User, access.DefaultUser), login.TokenName
 	}
 	if c.ofRouter.Load() {
@@ -173,6 +183,13 @@ func (c *conn) describe(router string) *loadpb.Client {
 	if s := c.session.Load(); s != nil {
 		(*s).Describe(d)
 	}
+	return d
+}
+
+// shorten truncates the names in d. They are ASCII, so this cannot split a character.
+func shorten(d *loadpb.Client) *loadpb.Client {
+	d.Name = d.Name[:min(len(d.Name), maxNameBytes)]
+	d.Library = d.Library[:min(len(d.Library), maxNameBytes)]
 	return d
 }
 

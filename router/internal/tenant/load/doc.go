@@ -1,4 +1,4 @@
-// Package load shows which keys, users and clients cause a cluster's load (docs/operations/console.md).
+// Package load shows which keys, prefixes, users and clients cause a cluster's load (docs/operations/console.md).
 //
 // A Recorder samples one router's requests, and remembers slow requests. The type Connections lists that router's
 // clients. The Service collects this information from all routers, and merges it. It forwards the caller's
@@ -6,7 +6,9 @@
 //
 //	to change                                   edit
 //	the rate of samples; the time they cover    recorder.go
+//	what a sample is counted for                window.go
 //	which keys a request counts for             request.go; router/internal/api/etcd/load.go
+//	the work of a call with many requests       internal/work/tally.go; router/internal/redis/resp/load.go
 //	how many keys are tracked; their eviction   keys.go
 //	who may see what                            report.go, slow.go; router/internal/tenant/guard/load.go
 //	the size and traffic of a namespace         namespace.go; router/internal/tenant/keycount

@@ -11,18 +11,20 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/protocol"
+	"github.com/miruvor/miruvor/shard/command"
 )
 
-// maxFilterBytes bounds the size of a filter on connections. It is large enough for the longest client name.
-const maxFilterBytes = 2 << 10
+// maxFilterBytes bounds the size of a filter on connections. It is large enough for the longest client name and key.
+const maxFilterBytes = 2<<10 + command.MaxKey
 
 // filter is a validated ClientFilter, which selects connections. It does not check the field Router, because a call
-// that names a router is sent only to that router.
+// that names a router is sent only to that router. Service.eachClient checks the key.
 type filter struct {
 	*loadpb.ClientFilter
 
 	ip   netip.Addr
 	port uint16 // zero matches any port
+	key  uint64 // the hash of the keyName, or zero for any
 }
 
 func parseFilter(given *loadpb.ClientFilter) (filter, error) {
@@ -31,12 +33,19 @@ func parseFilter(given *loadpb.ClientFilter) (filter, error) {
 		return f, invalid("the filter has more than %d bytes: no connection has such names", maxFilterBytes)
 	}
 	// Refuse unknown conditions, because a filter that ignored them would match too many connections.
-	if len(given.ProtoReflect().GetUnknown()) > 0 {
+	if len(given.ProtoReflect().GetUnknown())+len(given.GetKey().ProtoReflect().GetUnknown()) > 0 {
 		return f, invalid("the filter has a field that this router does not know: upgrade the router, or leave the field out")
 	}
 	if names := protocol.NamesWithKeys(); f.GetProtocol() != "" && !slices.Contains(names, f.GetProtocol()) {
 		last := len(names) - 1
 		return f, invalid("there is no protocol %.64q: choose %s or %s", f.GetProtocol(), strings.Join(names[:last], ", "), names[last])
+	}
+	if k := f.GetKey(); k != nil {
+		if len(k.Prefix) == 0 && !k.IsPrefix {
+			return f, invalid("the filter's key is empty: give a key, or leave the field out")
+		}
+		name := nameFrom(k)
+		f.key = name.hash()
 	}
 	if f.GetAddr() == "" {
 		return f, nil
@@ -71,10 +80,14 @@ func (f filter) describe() string {
 	var fields []string
 	for _, field := range [][2]string{
 		{"router", f.GetRouter()}, {"protocol", f.GetProtocol()}, {"addr", f.GetAddr()}, {"user", f.GetUser()}, {"name", f.GetName()},
+		{"etcd", f.GetKey().GetEtcd()},
 	} {
 		if name, value := field[0], field[1]; value != "" {
 			fields = append(fields, fmt.Sprintf("%s %q", name, value))
 		}
+	}
+	if k := f.GetKey(); k != nil {
+		fields = append(fields, fmt.Sprintf("%s %.64q", kindOf(k), k.Prefix))
 	}
 	return strings.Join(fields, ", ")
 }

@@ -2,6 +2,7 @@ package load
 
 import (
 	"bytes"
+	"cmp"
 	"hash/crc32"
 	"hash/maphash"
 	"slices"
@@ -9,23 +10,26 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 const (
-	// maxKeys is how many keys a keyTable tracks in order to find the most requested ones. A full table takes about
+	// maxKeys is how many keys a keyTable tracks in order to find the busiest ones. A full table takes about
 	// 300 KiB.
 	maxKeys = 1024
 	// maxKeyBytes is the length to which keys are truncated in the traffic statistics.
 	maxKeyBytes = 128
 )
 
-// keyName is a fixed-size, comparable stand-in for a key. It holds the key's first bytes, its length and a checksum.
+// keyName is a fixed-size, comparable stand-in for a key or prefix. It holds the key's first bytes, its length and a checksum.
 type keyName struct {
 	prefix   [maxKeyBytes]byte
 	length   uint32
 	checksum uint32
+	isPrefix bool
 	// etcd is the namespace, if this is a key of an etcd. The other fields then describe the key as its clients name it.
 	etcd string
 }
@@ -36,9 +40,28 @@ func nameOf(etcd string, key []byte) keyName {
 	return n
 }
 
+// nameFrom is the inverse of keyName.proto. It also accepts a whole key without a length and a checksum.
+func nameFrom(k *loadpb.Key) keyName {
+	n := nameOf(k.Etcd, k.Prefix)
+	if k.Length != 0 {
+		n.length, n.checksum = k.Length, k.Checksum
+	}
+	n.isPrefix = k.IsPrefix
+	return n
+}
+
+var hashSeed = maphash.MakeSeed()
+
+// hash is never zero.
+func (n *keyName) hash() uint64 { return maphash.Comparable(hashSeed, *n) | 1 }
+
 func (n *keyName) kept() []byte { return n.prefix[:min(n.length, maxKeyBytes)] }
 
 func (n *keyName) isCut() bool { return n.length > maxKeyBytes }
+
+func (n *keyName) spansShards() bool {
+	return n.isPrefix && n.etcd == "" && partition.OfKeys(n.kept(), kvpb.PrefixEnd(n.kept())) == partition.Whole
+}
 
 // isSeenBy applies the grants of database 0 to the key of an etcd, as its port does.
 func (n *keyName) isSeenBy(v guard.Viewer) bool {
@@ -46,11 +69,11 @@ func (n *keyName) isSeenBy(v guard.Viewer) bool {
 	if n.etcd != "" {
 		full = keyspace.Namespace{Name: n.etcd}.Database(0).Key(full)
 	}
-	return v.SeesKey(full, n.isCut())
+	return v.SeesKey(full, n.isPrefix || n.isCut())
 }
 
 func (n *keyName) proto() *loadpb.Key {
-	return &loadpb.Key{Prefix: bytes.Clone(n.kept()), Length: n.length, Checksum: n.checksum, Etcd: n.etcd}
+	return &loadpb.Key{Prefix: bytes.Clone(n.kept()), Length: n.length, Checksum: n.checksum, Etcd: n.etcd, IsPrefix: n.isPrefix}
 }
 
 // keyID identifies the requests of one login for one key. Logins are counted separately, because some users
@@ -63,13 +86,14 @@ type keyID struct {
 type keyEntry struct {
 	keyID
 	counts
-	shard   ident.ShardID // the key's shard at the time of the last sample
-	samples uint64
-	hash    uint64
+	shard ident.ShardID // the key's shard at the time of the last sample
+	marks uint64
+	// isCertain is set if some sample has stood only for itself.
+	isCertain bool
+	hash      uint64
 }
 
-// keyTable finds the most requested keys. The router samples requests at random, and the table counts how often each
-// key was sampled.
+// keyTable finds the keys and prefixes with the most work. It counts the marks that fall on each (see [Recorder]).
 //
 // A full table drops all keys whose count is at or below the median. That frees at least 512 entries. So a busy key
 // has time to build up its count before the table is full again.
@@ -78,14 +102,12 @@ type keyTable struct {
 	// index maps the hash of a keyID to its position in "entries". The keyID itself is not the map key, because it is
 	// so large that Go would allocate on each insertion.
 	index map[uint64]int
-	seed  maphash.Seed
 }
 
-func newKeyTable() keyTable { return keyTable{index: map[uint64]int{}, seed: maphash.MakeSeed()} }
+func newKeyTable() keyTable { return keyTable{index: map[uint64]int{}} }
 
-func (t *keyTable) add(name keyName, login access.Login, shard ident.ShardID, c counts) {
-	id := keyID{name, login}
-	hash := maphash.Comparable(t.seed, id)
+func (t *keyTable) add(id keyID, s *sample, c counts) {
+	hash := maphash.Comparable(hashSeed, id)
 	i, found := t.index[hash]
 	if !found {
 		if len(t.entries) == maxKeys {
@@ -97,23 +119,23 @@ func (t *keyTable) add(name keyName, login access.Login, shard ident.ShardID, c 
 	}
 	e := &t.entries[i]
 	e.counts = e.counts.plus(c)
-	e.shard = shard
-	e.samples++
+	e.shard = cmp.Or(s.shard, e.shard)
+	e.marks += s.marks
+	e.isCertain = e.isCertain || s.isCertain()
 }
 
-// evictColderHalf makes room in the table of frequently requested keys. It drops each key whose number of samples is
-// at or below the median.
+// evictColderHalf drops each key whose number of marks is at or below the median.
 //
-// It deliberately compares samples rather than estimated requests. During a burst, one sample stands for very many
+// It deliberately compares marks rather than estimated work. During a burst, one mark stands for very many
 // requests. By that estimate, a key sampled once by chance could outrank a steadily busy key.
 func (t *keyTable) evictColderHalf() {
-	var samples [maxKeys]uint64
+	var marks [maxKeys]uint64
 	for i := range t.entries {
-		samples[i] = t.entries[i].samples
+		marks[i] = t.entries[i].marks
 	}
-	slices.Sort(samples[:])
-	median := samples[maxKeys/2]
-	t.entries = slices.DeleteFunc(t.entries, func(e keyEntry) bool { return e.samples <= median })
+	slices.Sort(marks[:])
+	median := marks[maxKeys/2]
+	t.entries = slices.DeleteFunc(t.entries, func(e keyEntry) bool { return e.marks <= median })
 	clear(t.index)
 	for i := range t.entries {
 		t.index[t.entries[i].hash] = i

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 )
 
-// For each frequently requested key, a load report names at most maxKeyUsers of the users who access it.
+// A load report names at most maxKeyUsers of the users of each key, and as many of its connections.
 const maxKeyUsers = 3
 
 // mergeLoad adds up the load reports of several routers, sorts each list, and truncates the lists to the given number
@@ -24,6 +24,8 @@ func mergeLoad(parts []*loadpb.GetLoadResponse, limit int) *loadpb.GetLoadRespon
 		all.Shards = append(all.Shards, p.Shards...)
 		all.Keys = append(all.Keys, p.Keys...)
 		all.Users = append(all.Users, p.Users...)
+		all.Namespaces = append(all.Namespaces, p.Namespaces...)
+		all.Clients = append(all.Clients, p.Clients...)
 		all.SlowRequests = append(all.SlowRequests, p.SlowRequests...)
 	}
 	all.Routers = busiest(all.Routers, len(all.Routers))
@@ -35,7 +37,10 @@ func mergeLoad(parts []*loadpb.GetLoadResponse, limit int) *loadpb.GetLoadRespon
 	all.Keys = busiest(combine(all.Keys, compareKeys, addKey), limit)
 	for _, k := range all.Keys {
 		k.Users = mainUsers(k.Users)
+		k.Clients = busiest(k.Clients, maxKeyUsers)
 	}
+	all.Namespaces = busiest(combine(all.Namespaces, compareNamespaces, addNamespace), limit)
+	all.Clients = busiest(all.Clients, limit)
 	all.SlowRequests = top(all.SlowRequests, limit, (*loadpb.SlowRequest).GetAtMs)
 	return all
 }
@@ -60,17 +65,17 @@ func top[T any, S cmp.Ordered](rows []T, limit int, score func(T) S) []T {
 }
 
 func busiest[T interface{ GetTraffic() *loadpb.Traffic }](rows []T, limit int) []T {
-	return top(rows, limit, func(row T) float64 {
-		return row.GetTraffic().GetReadsPerSecond() + row.GetTraffic().GetWritesPerSecond()
-	})
+	return top(rows, limit, func(row T) float64 { return row.GetTraffic().RequestUnits() })
 }
 
 func mainUsers(users []*loadpb.KeyUser) []*loadpb.KeyUser {
 	users = combine(users, func(a, b *loadpb.KeyUser) int { return cmp.Compare(a.User, b.User) }, addKeyUser)
-	return top(users, maxKeyUsers, (*loadpb.KeyUser).GetRequestsPerSecond)
+	return top(users, maxKeyUsers, (*loadpb.KeyUser).RequestUnits)
 }
 
 func compareShards(a, b *loadpb.ShardLoad) int { return cmp.Compare(a.Shard, b.Shard) }
+
+func compareNamespaces(a, b *loadpb.NamespaceLoad) int { return cmp.Compare(a.Name, b.Name) }
 
 func compareUsers(a, b *loadpb.Usage) int { return cmp.Compare(a.User, b.User) }
 
@@ -82,8 +87,18 @@ func compareKeys(a, b *loadpb.KeyLoad) int {
 		bytes.Compare(a.Key.GetPrefix(), b.Key.GetPrefix()),
 		cmp.Compare(a.Key.GetLength(), b.Key.GetLength()),
 		cmp.Compare(a.Key.GetChecksum(), b.Key.GetChecksum()),
+		cmp.Compare(kindOf(a.Key), kindOf(b.Key)),
 	)
 }
+
+func kindOf(k *loadpb.Key) string {
+	if k.GetIsPrefix() {
+		return "prefix"
+	}
+	return "key"
+}
+
+func addNamespace(to, from *loadpb.NamespaceLoad) { to.Traffic = sumTraffic(to.Traffic, from.Traffic) }
 
 func addShard(to, from *loadpb.ShardLoad) {
 	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
@@ -92,11 +107,14 @@ func addShard(to, from *loadpb.ShardLoad) {
 
 func addKey(to, from *loadpb.KeyLoad) {
 	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
+	to.Shard = cmp.Or(to.Shard, from.Shard)
 	to.Users = append(to.Users, from.Users...)
+	to.Clients = append(to.Clients, from.Clients...)
 }
 
 func addKeyUser(to, from *loadpb.KeyUser) {
 	to.RequestsPerSecond += from.RequestsPerSecond
+	to.ExtraUnitsPerSecond += from.ExtraUnitsPerSecond
 	to.TokenNames = append(to.TokenNames, from.TokenNames...)
 	slices.Sort(to.TokenNames)
 	to.TokenNames = slices.Compact(to.TokenNames)
@@ -117,20 +135,22 @@ func addUsage(to, from *loadpb.Usage) {
 
 func sumTraffic(a, b *loadpb.Traffic) *loadpb.Traffic {
 	return &loadpb.Traffic{
-		ReadsPerSecond:  a.GetReadsPerSecond() + b.GetReadsPerSecond(),
-		WritesPerSecond: a.GetWritesPerSecond() + b.GetWritesPerSecond(),
-		BytesPerSecond:  a.GetBytesPerSecond() + b.GetBytesPerSecond(),
+		ReadsPerSecond:      a.GetReadsPerSecond() + b.GetReadsPerSecond(),
+		WritesPerSecond:     a.GetWritesPerSecond() + b.GetWritesPerSecond(),
+		BytesPerSecond:      a.GetBytesPerSecond() + b.GetBytesPerSecond(),
+		ExtraUnitsPerSecond: a.GetExtraUnitsPerSecond() + b.GetExtraUnitsPerSecond(),
 	}
 }
 
-// mergeClients combines the routers' lists of connections, and keeps the "limit" connections that have transferred
-// the most bytes. It modifies and returns parts[0].
+// mergeClients combines the routers' lists of connections, and keeps the "limit" connections with the most recent work.
+// Bytes decide among those without samples. It modifies and returns parts[0].
 func mergeClients(parts []*loadpb.ListClientsResponse, limit int) *loadpb.ListClientsResponse {
 	all := parts[0]
 	for _, p := range parts[1:] {
 		all.Clients = append(all.Clients, p.Clients...)
 		all.Total += p.Total
 	}
-	all.Clients = top(all.Clients, limit, func(c *loadpb.Client) uint64 { return c.ReceivedBytes + c.SentBytes })
+	byBytes := top(all.Clients, len(all.Clients), func(c *loadpb.Client) uint64 { return c.ReceivedBytes + c.SentBytes })
+	all.Clients = busiest(byBytes, limit)
 	return all
 }

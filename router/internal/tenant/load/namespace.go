@@ -54,27 +54,15 @@ func (s *Service) CountNamespace(ctx context.Context, r *loadpb.CountNamespaceRe
 	return response, nil
 }
 
-// NamespaceTraffic returns this router's traffic for each namespace. A request counts for the namespace of its key,
-// regardless of which client has sent it.
+// NamespaceTraffic returns this router's traffic for each namespace.
 func (r *Recorder) NamespaceTraffic(now time.Time) map[keyspace.Namespace]*loadpb.Traffic {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	seen := tally{seconds: r.seconds(now)}
 	traffic := map[keyspace.Namespace]*loadpb.Traffic{}
 	for _, w := range []*window{&r.previous, &r.current} {
 		for n, c := range w.namespaces {
-			traffic[n] = sumTraffic(traffic[n], seen.traffic(c))
+			traffic[n] = sumTraffic(traffic[n], c.over(r.seconds(now)))
 		}
 	}
 	return traffic
-}
-
-func (w *window) addToNamespace(etcd string, key []byte, c counts) {
-	n, ok := keyspace.Namespace{Name: etcd}, true
-	if etcd == "" {
-		n, _, ok = keyspace.NamespaceOf(key)
-	}
-	if ok && !n.IsRoot() {
-		w.namespaces[n] = w.namespaces[n].plus(c)
-	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/protocol"
@@ -40,7 +41,7 @@ func put(key string) *kvpb.Write {
 }
 
 func (s *scene) serve(shard ident.ShardID, r *kvpb.Request, response *kvpb.Response) {
-	if pick, ok := s.Pick(CountKeys(r)); ok {
+	if pick, ok := s.Pick(CountKeys(r), work.Units(response.GetWork())); ok {
 		s.samples++
 		s.Add(pick, s.caller, Request{Request: r, Response: response, Shard: shard})
 	}
@@ -54,7 +55,7 @@ func (s *scene) pass(seconds int) {
 }
 
 func (s *scene) hotKeys() []*loadpb.KeyLoad {
-	seen := s.tally(s.now)
+	seen := s.recent(s.now, true)
 	return busiest(seen.keyLoads(guard.Viewer{}), maxRows)
 }
 
@@ -85,7 +86,7 @@ func TestAHotKeyIsFoundAmongManyOthersAtABoundedCost(t *testing.T) {
 			t.Errorf("a key that was read once: %v", k)
 		}
 	}
-	if got := s.tally(s.now).logins[access.Login{User: "default"}].reads; !near(float64(got), perSecond*seconds, 0.1) {
+	if got := s.recent(s.now, true).logins[access.Login{User: "default"}].reads; !near(got, perSecond*seconds, 0.1) {
 		t.Errorf("%d reads", got)
 	}
 	if s.samples > (seconds+6)*samplesPerTick {
@@ -124,6 +125,80 @@ func TestATransactionCountsItsComparisonsAndTheBranchThatRan(t *testing.T) {
 	}
 }
 
+func TestARareHeavyRequestIsAlwaysCountedOnce(t *testing.T) {
+	s := newScene()
+	page := &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{Start: []byte("logs/17"), End: []byte("logs0")}}}
+	for second := range 8 {
+		if second == 2 {
+			s.serve(1, page, &kvpb.Response{Work: uint32(3999 * work.Request)})
+		}
+		for i := range 20_000 {
+			s.serve(2, get(fmt.Sprint(second, "/", i)), nil)
+		}
+		s.pass(1)
+	}
+	if k := s.hotKeys()[0]; string(k.Key.Prefix) != "logs/" || !k.Key.IsPrefix || k.Shard != 0 || k.Traffic.RequestUnits() != 4000/8 || k.Traffic.ReadsPerSecond != 1./8 {
+		t.Errorf("the hottest is %v", k)
+	}
+}
+
+func TestHeavyRequestsDoNotHideTheSmallOnesOfAQuietRouter(t *testing.T) {
+	s := newScene()
+	for range 5 {
+		for range 20 {
+			s.serve(1, get("large"), &kvpb.Response{Work: uint32(10_000 * work.Request)})
+			s.serve(1, get("small"), nil)
+		}
+		s.pass(1)
+	}
+	if keys := s.hotKeys(); len(keys) != 2 || string(keys[0].Key.Prefix) != "large" || keys[1].Traffic.ReadsPerSecond != 20 {
+		t.Errorf("%v", keys)
+	}
+}
+
+func TestTheWorkOfATransactionGoesToItsCostlyKeys(t *testing.T) {
+	const large = 160 << 10
+	s, txn, result := newScene(), &kvpb.TxnRequest{}, &kvpb.TxnResponse{Succeeded: true}
+	for key, size := range map[string]int{"small": 1, "large": large, "list": 1} {
+		read := &kvpb.GetRequest{Key: []byte(key)}
+		if key == "list" {
+			read.Op = []byte("op")
+		}
+		txn.ThenOps = append(txn.ThenOps, &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: read}})
+		result.Answers = append(result.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: &kvpb.GetResponse{Value: make([]byte, size)}}})
+	}
+	s.serve(1, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}},
+		&kvpb.Response{Answer: &kvpb.Response_Txn{Txn: result}, Work: uint32(work.Bytes(large) + 500*work.Request)})
+	want := map[string]float64{"small": 1, "large": 1 + work.Bytes(large).Requests(), "list": 501}
+	for _, k := range s.hotKeys() {
+		if key := string(k.Key.Prefix); !near(k.Traffic.RequestUnits(), want[key], 0.05) {
+			t.Errorf("%s has %v request units, want %v", key, k.Traffic.RequestUnits(), want[key])
+		}
+	}
+}
+
+func TestARangeCountsForTheLongestPrefixOfItsKeys(t *testing.T) {
+	for bounds, want := range map[[2]string]string{
+		{"a/", "a0"}: "a/", {"a/173", "a0"}: "a/", {"a/", "a/173"}: "a/", {"a/100", "a/200"}: "a/", {"a/100", "a/2"}: "a/1",
+		{"a", ""}: "", {"", "b"}: "", {"a", "c"}: "", {"a", "b1"}: "", {"k", "k\x00"}: "k", {"a\xff", "a\x00"}: "a",
+	} {
+		if got := (Use{}).OfRange([]byte(bounds[0]), []byte(bounds[1])); string(got.Key) != want || !got.IsPrefix {
+			t.Errorf("%q counts for %q, want %q", bounds, got.Key, want)
+		}
+	}
+}
+
+func TestTheReportOfARouterThatKnowsNoWorkCountsItsRequests(t *testing.T) {
+	row := func(isPrefix bool, reads, extra float64) *loadpb.KeyLoad {
+		return &loadpb.KeyLoad{Key: &loadpb.Key{Prefix: []byte("a"), IsPrefix: isPrefix}, Traffic: &loadpb.Traffic{ReadsPerSecond: reads, ExtraUnitsPerSecond: extra}}
+	}
+	ours, older := []*loadpb.KeyLoad{row(true, 1, 50), row(false, 10, 5)}, []*loadpb.KeyLoad{row(false, 40, 0)}
+	keys := mergeLoad([]*loadpb.GetLoadResponse{{Keys: ours}, {Keys: older}}, 10).Keys
+	if len(keys) != 2 || keys[0].Traffic.RequestUnits() != 55 || keys[1].Traffic.RequestUnits() != 51 {
+		t.Errorf("%v", keys)
+	}
+}
+
 func TestLongKeysWithOnePrefixStayApart(t *testing.T) {
 	s, prefix := newScene(), strings.Repeat("k", maxKeyBytes)
 	s.serve(1, get(prefix+"a"), nil)
@@ -144,7 +219,7 @@ func TestNothingIsKeptOfPastTraffic(t *testing.T) {
 		t.Error("the key is gone before its window")
 	}
 	s.pass(1)
-	if seen := s.tally(s.now); len(seen.keys)+len(seen.shards)+len(seen.logins) > 0 || seen.interval != 1 {
+	if seen := s.recent(s.now, true); len(seen.keys)+len(seen.shards)+len(seen.logins) > 0 || seen.interval != 1 {
 		t.Errorf("%+v", seen)
 	}
 }
@@ -154,10 +229,10 @@ func TestSamplingAllocatesNothingUnderASteadyLoad(t *testing.T) {
 	for i := range requests {
 		requests[i] = get(fmt.Sprint(i))
 	}
-	everyKey := Pick{interval: 1, keys: 1}
+	everyKey := Pick{step: work.Request}
 	allocations := testing.AllocsPerRun(5, func() {
 		for _, r := range requests {
-			s.Pick(1)
+			s.Pick(1, 0)
 			s.Add(everyKey, s.caller, Request{Request: r, Shard: 1})
 		}
 	})
@@ -169,10 +244,10 @@ func TestSamplingAllocatesNothingUnderASteadyLoad(t *testing.T) {
 // BenchmarkUnsampled is all that the recorder adds to most requests of a busy router.
 func BenchmarkUnsampled(b *testing.B) {
 	s := newScene()
-	s.mask.Store(maxInterval - 1)
+	s.interval.Store(maxInterval)
 	b.ReportAllocs()
 	for b.Loop() {
-		s.Pick(1)
+		s.Pick(1, 0)
 	}
 }
 
@@ -183,6 +258,6 @@ func BenchmarkSampled(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		s.Add(Pick{interval: 1, keys: 1}, s.caller, Request{Request: requests[i%len(requests)], Shard: 1})
+		s.Add(Pick{step: work.Request}, s.caller, Request{Request: requests[i%len(requests)], Shard: 1})
 	}
 }

@@ -1,6 +1,8 @@
 package load
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -8,14 +10,14 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// minSamples is how many times a key must have been sampled before it is reported as hot. Without this minimum, an
-// even load over many keys would make every sampled key look hot.
-const minSamples = 3
+// minMarks is how many times a key must have been sampled by chance before it is reported as hot. Without this minimum,
+// an even load over many keys would make every sampled key look hot.
+const minMarks = 3
 
 // report returns the parts of this router's traffic statistics that the viewer may see. The lists in the result are
 // not sorted.
 func (s *Service) report(v guard.Viewer) *loadpb.GetLoadResponse {
-	seen, self := s.config.Recorder.tally(s.config.Now()), s.responder()
+	seen, self := s.config.Recorder.recent(s.config.Now(), v.SeesConnections()), s.responder()
 	r := &loadpb.GetLoadResponse{
 		Scope:        &loadpb.Scope{Cluster: v.SeesCluster(), AllKeys: v.SeesKey(nil, true), AllUsers: v.SeesAllUsers()},
 		Keys:         seen.keyLoads(v),
@@ -23,6 +25,9 @@ func (s *Service) report(v guard.Viewer) *loadpb.GetLoadResponse {
 	}
 	quotas := s.config.Guard.QuotaUsage()
 	r.Users = seen.usages(v, quotas)
+	if v.SeesConnections() {
+		s.addClients(r, &seen)
+	}
 	if !v.SeesCluster() {
 		return r
 	}
@@ -37,7 +42,35 @@ func (s *Service) report(v guard.Viewer) *loadpb.GetLoadResponse {
 	for shard, c := range seen.shards {
 		r.Shards = append(r.Shards, &loadpb.ShardLoad{Shard: uint64(shard), LeaderStore: s.leaderOf(shard), Traffic: seen.traffic(c)})
 	}
+	for n, c := range seen.namespaces {
+		if v.SeesNamespace(n.Prefix()) {
+			r.Namespaces = append(r.Namespaces, &loadpb.NamespaceLoad{Name: n.Name, Traffic: seen.traffic(c)})
+		}
+	}
 	return r
+}
+
+// addClients names the busiest connections of the router, and those of each of its busiest keys.
+func (s *Service) addClients(r *loadpb.GetLoadResponse, seen *recent) {
+	r.Clients = s.busiestClients(seen, seen.byConnection(0), maxRows)
+	for _, k := range busiest(r.Keys, maxRows) {
+		name := nameFrom(k.Key)
+		k.Clients = s.busiestClients(seen, seen.byConnection(name.hash()), maxKeyUsers)
+	}
+}
+
+func (s *Service) busiestClients(seen *recent, traffic map[uint64]counts, limit int) (clients []*loadpb.Client) {
+	for _, id := range top(slices.Collect(maps.Keys(traffic)), len(traffic), func(id uint64) float64 { return traffic[id].requests() + traffic[id].extra }) {
+		if len(clients) == limit {
+			break
+		}
+		if c := s.config.Connections.find(id); c != nil {
+			d := c.describe(*s.addr.Load())
+			d.Traffic = seen.traffic(traffic[id])
+			clients = append(clients, shorten(d))
+		}
+	}
+	return clients
 }
 
 func (s *Service) leaderOf(shard ident.ShardID) uint64 {
@@ -49,18 +82,15 @@ func (s *Service) leaderOf(shard ident.ShardID) uint64 {
 	return 0
 }
 
-func (s *tally) traffic(c counts) *loadpb.Traffic {
-	return &loadpb.Traffic{
-		ReadsPerSecond: float64(c.reads) / s.seconds, WritesPerSecond: float64(c.writes) / s.seconds, BytesPerSecond: float64(c.bytes) / s.seconds,
-	}
-}
+func (s *recent) traffic(c counts) *loadpb.Traffic { return c.over(s.seconds) }
 
-func (s *tally) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
+func (s *recent) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
 	type sum struct {
 		counts
-		samples uint64
-		shard   ident.ShardID
-		users   []*loadpb.KeyUser
+		marks     uint64
+		isCertain bool
+		shard     ident.ShardID
+		users     []*loadpb.KeyUser
 	}
 	sums := map[keyName]sum{}
 	for i := range s.keys {
@@ -70,10 +100,13 @@ func (s *tally) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
 		}
 		k := sums[e.name]
 		k.counts = k.counts.plus(e.counts)
-		k.samples += e.samples
-		k.shard = e.shard
+		k.marks += e.marks
+		k.isCertain = k.isCertain || e.isCertain
+		if !e.name.spansShards() {
+			k.shard = cmp.Or(e.shard, k.shard)
+		}
 		if v.SeesUser(e.login.User) {
-			user := &loadpb.KeyUser{User: e.login.User, RequestsPerSecond: float64(e.requests()) / s.seconds}
+			user := &loadpb.KeyUser{User: e.login.User, RequestsPerSecond: e.requests() / s.seconds, ExtraUnitsPerSecond: e.extra / s.seconds}
 			if e.login.TokenName != "" {
 				user.TokenNames = []string{e.login.TokenName}
 			}
@@ -82,7 +115,7 @@ func (s *tally) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
 		sums[e.name] = k
 	}
 	for name, k := range sums {
-		if exact := k.samples == k.requests(); exact || k.samples >= minSamples {
+		if k.isCertain || k.marks >= minMarks {
 			loads = append(loads, &loadpb.KeyLoad{Key: name.proto(), Shard: uint64(k.shard), Traffic: s.traffic(k.counts), Users: k.users})
 		}
 	}
@@ -90,7 +123,7 @@ func (s *tally) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
 }
 
 // usages returns one row for each user who has recent traffic or a quota, unless v may not see the user.
-func (s *tally) usages(v guard.Viewer, quotas map[string]guard.QuotaUsage) (usages []*loadpb.Usage) {
+func (s *recent) usages(v guard.Viewer, quotas map[string]guard.QuotaUsage) (usages []*loadpb.Usage) {
 	for login, c := range s.logins {
 		u := usageOf(login.User, s.traffic(c), quotas[login.User])
 		if login.TokenName != "" {

@@ -3,35 +3,64 @@ package load
 import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
-	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Request describes a finished request, a published Pub/Sub message or a call of etcd's API, for the traffic statistics.
+// Request describes something that a client has had done, for the traffic statistics. It has either the field Request or
+// the field Uses.
 type Request struct {
-	// Request is what the client has sent. It is nil for a Pub/Sub message and for a call of etcd's API.
 	Request  *kvpb.Request
 	Response *kvpb.Response
-	// Shard is the shard to which the request went. It is zero if the request was refused before routing. Such a
-	// request counts for its user but not for its key, so that a user without permission cannot make a key look busy.
+	// Uses describes what is not one request to a store, such as a call of etcd's API or a message of a watch.
+	Uses []Use
+	// Refused is set if the request was refused before routing. It then counts for its user but not for its keys, so
+	// that a user without permission cannot make a key look busy.
+	Refused bool
+	// Shard is the shard to which the request went, or zero.
 	Shard ident.ShardID
-	// Routes is set if the keys lie in several shards. Each key is then counted for the shard that owns it.
-	Routes *routes.Table
-	// MessageBytes is the size of a Pub/Sub message, or of the request and the response of a call of etcd's API.
-	MessageBytes int
-	// EtcdKeys has the keys of a call of etcd's API, as its client names them.
-	EtcdKeys []KeyUse
+	// ShardOf is set if the keys may lie in several shards.
+	ShardOf func(key []byte) ident.ShardID
 }
 
-// KeyUse is one read or write. Key is empty if it concerns no key, such as the renewal of a lease.
-type KeyUse struct {
-	Key    []byte
-	Writes bool
+// Use is what a request does with one key or prefix.
+type Use struct {
+	// Key is empty if the use concerns no key, such as the renewal of a lease, or if it is the prefix of all keys.
+	Key      []byte
+	IsPrefix bool
+	// Reads and Writes are both zero for a message of a watch, which is work but no request.
+	Reads, Writes int
+	// Bytes is the size of the use's parts of the request and the response.
+	Bytes int
+	// isOp is set for an op on a collection.
+	isOp bool
 }
+
+// OfRange returns the use with the longest prefix that all keys of a range have. An empty end is no bound.
+//
+// The pages of a scan have ever narrower ranges, but keep one of its bounds. So they all count for the scanned prefix,
+// even if the client asks for each page in a call of its own.
+func (u Use) OfRange(start, end []byte) Use {
+	n := len(keys.CommonPrefix(start, end))
+	// The range of a prefix ends at that prefix with its last byte raised by one.
+	if n < len(start) && len(end) == n+1 && end[n] == start[n]+1 && end[n] != 0 {
+		n++
+	}
+	u.Key, u.IsPrefix = start[:n], true
+	return u
+}
+
+// isOpenEnded reports whether the use can take much more work than its size shows.
+func (u *Use) isOpenEnded() bool { return u.IsPrefix || u.isOp }
+
+// leastWork is the work of the use if its values are small.
+func (u *Use) leastWork() work.Units { return work.Units(max(1, u.Reads+u.Writes)) * work.Request }
 
 // clientOf returns the login of a client, and its namespace if it uses etcd's API. Such a client counts only while it has an
 // etcd, because its keys would otherwise pass for those of the root namespace.
@@ -46,62 +75,128 @@ func clientOf(caller *guard.Caller) (login access.Login, etcd string, ok bool) {
 // CountKeys returns the number of keys in a request, for Recorder.Pick. As with quotas, a request without keys counts
 // as one key.
 func CountKeys(r *kvpb.Request) int {
-	_, keys := request.Parts(r)
-	return max(1, keys)
+	_, n := request.Parts(r)
+	return max(1, n)
 }
 
-func (q Request) bytes() int { return q.Request.SizeVT() + q.Response.SizeVT() + q.MessageBytes }
-
-func (q Request) shardOf(key []byte) ident.ShardID {
-	if q.Routes == nil || q.Shard == 0 || key == nil {
+func (q *Request) shardOf(u *Use) ident.ShardID {
+	if q.ShardOf == nil || u.IsPrefix || len(u.Key) == 0 {
 		return q.Shard
 	}
-	return q.Routes.Find(key).Shard
+	return q.ShardOf(u.Key)
 }
 
-// operation returns the i-th key of the request, and whether the request writes it. The index must be less than the
-// result of CountKeys. The key is nil for a scan.
-func (q Request) operation(i int) (key []byte, writes bool) {
-	if i < len(q.EtcdKeys) {
-		return q.EtcdKeys[i].Key, q.EtcdKeys[i].Writes
-	}
-	if q.Request == nil {
-		return nil, true
-	}
-	if batch := q.Request.GetBatchWrite().GetWrites(); i < len(batch) {
-		return write.Of(batch[i]).Key, true
-	}
-	if txn := q.Request.GetTxn(); txn != nil {
-		return txnOperation(txn, q.Response.GetTxn(), i)
-	}
-	return request.Key(q.Request), request.Writes(q.Request)
-}
-
-// txnOperation returns the i-th key of a transaction, and whether the transaction writes it. The keys of the
-// comparisons come first, followed by those of the branch that ran ("then" or "else"). If that branch has too few
-// keys for i, the result is nil and false.
-func txnOperation(txn *kvpb.TxnRequest, result *kvpb.TxnResponse, i int) (key []byte, writes bool) {
-	for _, c := range txn.Compare {
-		switch records := c.GetRange().GetRecords(); {
-		case i == 0:
-			return c.GetKey(), false // A range has none.
-		case i <= len(records):
-			return records[i-1].GetKey(), false
-		default:
-			i -= 1 + len(records)
+// eachUse visits the uses of the request, of which there is at least one.
+func (q *Request) eachUse(visit func(Use)) {
+	r, got := q.Request, q.Response
+	if r == nil {
+		for _, u := range q.Uses {
+			visit(u)
 		}
+		return
 	}
-	// Find the branch that ran. If the transaction has ended with an error, there is no result, so assume the "then"
-	// branch.
-	ops := txn.ThenOps
+	switch _, parts := request.Parts(r); {
+	case parts == 0:
+		visit(soleUse(r, got))
+	case r.GetBatchWrite() != nil:
+		for i, w := range r.GetBatchWrite().Writes {
+			visit(writeUse(w, at(got.GetBatchWrite().GetAnswers(), i).SizeVT()))
+		}
+	case r.GetFetch() != nil:
+		for i, key := range r.GetFetch().Keys {
+			visit(Use{Key: key, Reads: 1, Bytes: len(key) + at(got.GetFetch().GetRecords(), i).SizeVT(), isOp: len(at(r.GetFetch().Ops, i)) > 0})
+		}
+	default:
+		eachUseOfTxn(request.TxnOf(r), got.GetTxn(), visit)
+	}
+}
+
+func soleUse(r *kvpb.Request, got *kvpb.Response) Use {
+	u := Use{Key: request.Key(r), Reads: 1, Bytes: r.SizeVT() + got.SizeVT()}
+	if request.Writes(r) {
+		u.Reads, u.Writes = 0, 1
+	}
+	switch request.KindOf(r) {
+	case request.ScanPage:
+		return u.OfRange(r.GetScanPage().GetStart(), r.GetScanPage().GetEnd())
+	case request.PinPage:
+		return u.OfRange(r.GetPinPage().GetPage().GetStart(), r.GetPinPage().GetPage().GetEnd())
+	case request.DeletePage:
+		return u.OfRange(r.GetDeletePage().GetStart(), r.GetDeletePage().GetEnd())
+	case request.PinGet:
+		u.Key = r.GetPinGet().GetGet().GetKey()
+	default:
+	}
+	return u
+}
+
+func writeUse(w *kvpb.Write, answerBytes int) Use {
+	what := write.Of(w)
+	return Use{Key: what.Key, Writes: 1, Bytes: w.SizeVT() + answerBytes, isOp: what.Op == command.Collection}
+}
+
+// eachUseOfTxn visits the comparisons, and then the branch that ran. After an error it assumes the "then" branch.
+func eachUseOfTxn(txn *kvpb.TxnRequest, result *kvpb.TxnResponse, visit func(Use)) {
+	for _, c := range txn.GetCompare() {
+		u := Use{Key: c.GetKey(), Reads: 1, Bytes: c.SizeVT()}
+		if r := c.GetRange(); r != nil {
+			u.Reads += len(r.Records)
+			u = u.OfRange(write.Bounds(r))
+		}
+		visit(u)
+	}
+	ops := txn.GetThenOps()
 	if result != nil {
 		ops = write.Branch(txn, result)
 	}
-	if i >= len(ops) {
-		return nil, false
+	for i, op := range ops {
+		answerBytes := at(result.GetAnswers(), i).SizeVT()
+		if get := op.GetGet(); get != nil {
+			visit(Use{Key: get.Key, Reads: 1, Bytes: op.SizeVT() + answerBytes, isOp: len(get.Op) > 0})
+		} else {
+			visit(writeUse(op.GetWrite(), answerBytes))
+		}
 	}
-	if get := ops[i].GetGet(); get != nil {
-		return get.Key, false
+	if len(txn.GetCompare())+len(ops) == 0 {
+		visit(Use{Reads: 1})
 	}
-	return write.Of(ops[i].GetWrite()).Key, true
+}
+
+// at returns the zero value beyond the end of a list.
+func at[T any](list []T, i int) (element T) {
+	if i < len(list) {
+		return list[i]
+	}
+	return element
+}
+
+// division divides a request's extra work among its uses, because a store reports only the sum. A string is charged for
+// copying its bytes. The rest goes to the ranges and collections, if there are any, so that the neighbours of a costly
+// command in a pipeline do not look costly.
+type division struct{ perPlainByte, perOpenByte float64 }
+
+func (q *Request) divide(extra work.Units) division {
+	if extra <= 0 {
+		return division{}
+	}
+	var plainBytes, openBytes int
+	q.eachUse(func(u Use) {
+		if u.isOpenEnded() {
+			openBytes += 1 + u.Bytes
+		} else {
+			plainBytes += 1 + u.Bytes
+		}
+	})
+	plain := extra
+	if openBytes > 0 {
+		plain = min(extra, work.Bytes(plainBytes))
+	}
+	return division{float64(plain) / float64(max(1, plainBytes)), float64(extra-plain) / float64(max(1, openBytes))}
+}
+
+func (d division) extraOf(u *Use) work.Units {
+	if u.isOpenEnded() {
+		return work.Units(d.perOpenByte * float64(1+u.Bytes))
+	}
+	return work.Units(d.perPlainByte * float64(1+u.Bytes))
 }

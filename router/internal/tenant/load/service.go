@@ -123,10 +123,7 @@ func (s *Service) ListClients(ctx context.Context, r *loadpb.ListClientsRequest)
 	own := &loadpb.ListClientsResponse{}
 	s.eachClient(ctx, plan, f, func(c *conn, d *loadpb.Client) {
 		c.measure(d)
-		// Truncate both names. They are ASCII, so this cannot split a character.
-		d.Name = d.Name[:min(len(d.Name), maxNameBytes)]
-		d.Library = d.Library[:min(len(d.Library), maxNameBytes)]
-		own.Clients = append(own.Clients, d)
+		own.Clients = append(own.Clients, shorten(d))
 		own.Total++
 	})
 	forward := &loadpb.ListClientsRequest{Filter: r.Filter, Limit: r.Limit, Local: true}
@@ -148,7 +145,7 @@ func (s *Service) KillClients(ctx context.Context, r *loadpb.KillClientsRequest)
 		return nil, err
 	}
 	if proto.Size(r.Filter) == 0 {
-		return nil, invalid("the filter is empty, which would close every connection: name a user, an address, a name, a protocol or a router")
+		return nil, invalid("the filter is empty, which would close every connection: name a user, an address, a name, a key, a protocol or a router")
 	}
 	plan, err := s.plan(ctx, caller, true, r.Local, f.GetRouter())
 	if err != nil {
@@ -176,9 +173,15 @@ func (s *Service) eachClient(ctx context.Context, p *plan, f filter, visit func(
 	if !p.includesSelf {
 		return
 	}
-	own := connOfCall(ctx)
+	own, seen := connOfCall(ctx), s.config.Recorder.recent(s.config.Now(), true)
+	traffic := seen.byConnection(f.key)
 	for _, c := range s.config.Connections.list() {
-		if d := c.describe(p.self.Addr); c != own && f.matches(d) {
+		recently, isSampled := traffic[c.link.ID]
+		if c == own || (f.key != 0 && !isSampled) {
+			continue
+		}
+		if d := c.describe(p.self.Addr); f.matches(d) {
+			d.Traffic = seen.traffic(recently)
 			visit(c, d)
 		}
 	}
