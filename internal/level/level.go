@@ -18,6 +18,8 @@ const (
 
 	// Flushes lets one transaction delete ranges of any size.
 	Flushes Level = 16
+	// LeaderWeights lets a store's record have a weight for leaders, which older placement drivers would ignore.
+	LeaderWeights Level = 16
 	// MajoritySync lets a shard record in its log that only writes which a majority has synced are acknowledged.
 	MajoritySync Level = 16
 	// ColdStarts lets a leader raise the versions and revisions when all voters have restarted.

@@ -716,9 +716,13 @@ type Store struct {
 	// The last boots before the registered one, oldest first.
 	Ancestors []*BootMark `protobuf:"bytes,48,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
 	// When it was replaced at its own request, by the wall clock of the placement driver.
-	ReplacedAtMs  int64 `protobuf:"varint,49,opt,name=replaced_at_ms,json=replacedAtMs,proto3" json:"replaced_at_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReplacedAtMs int64 `protobuf:"varint,49,opt,name=replaced_at_ms,json=replacedAtMs,proto3" json:"replaced_at_ms,omitempty"`
+	// Its relative share of the leaders, in place of what follows from weight, and when that ends by the wall clock of
+	// the placement driver. Zero: when an administrator ends it.
+	LeaderWeight        *float64 `protobuf:"fixed64,22,opt,name=leader_weight,json=leaderWeight,proto3,oneof" json:"leader_weight,omitempty"`
+	LeaderWeightUntilMs int64    `protobuf:"varint,23,opt,name=leader_weight_until_ms,json=leaderWeightUntilMs,proto3" json:"leader_weight_until_ms,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Store) Reset() {
@@ -845,6 +849,20 @@ func (x *Store) GetAncestors() []*BootMark {
 func (x *Store) GetReplacedAtMs() int64 {
 	if x != nil {
 		return x.ReplacedAtMs
+	}
+	return 0
+}
+
+func (x *Store) GetLeaderWeight() float64 {
+	if x != nil && x.LeaderWeight != nil {
+		return *x.LeaderWeight
+	}
+	return 0
+}
+
+func (x *Store) GetLeaderWeightUntilMs() int64 {
+	if x != nil {
+		return x.LeaderWeightUntilMs
 	}
 	return 0
 }
@@ -2327,7 +2345,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12-\n" +
-	"\x04role\x18\x03 \x01(\x0e2\x19.miruvor.meta.v1.PeerRoleR\x04role\"\x88\x05\n" +
+	"\x04role\x18\x03 \x01(\x0e2\x19.miruvor.meta.v1.PeerRoleR\x04role\"\xf9\x05\n" +
 	"\x05Store\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12!\n" +
@@ -2342,14 +2360,17 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x04line\x18K \x01(\x04R\x04line\x12\x1a\n" +
 	"\breplaced\x18/ \x01(\bR\breplaced\x127\n" +
 	"\tancestors\x180 \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12$\n" +
-	"\x0ereplaced_at_ms\x181 \x01(\x03R\freplacedAtMs\x1a9\n" +
+	"\x0ereplaced_at_ms\x181 \x01(\x03R\freplacedAtMs\x12(\n" +
+	"\rleader_weight\x18\x16 \x01(\x01H\x01R\fleaderWeight\x88\x01\x01\x123\n" +
+	"\x16leader_weight_until_ms\x18\x17 \x01(\x03R\x13leaderWeightUntilMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +
 	"\x10GivenLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
-	"\a_weight\"\x8c\x01\n" +
+	"\a_weightB\x10\n" +
+	"\x0e_leader_weight\"\x8c\x01\n" +
 	"\bBootMark\x12\x12\n" +
 	"\x04boot\x18\x01 \x01(\x04R\x04boot\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x06R\x05nonce\x12\x1a\n" +

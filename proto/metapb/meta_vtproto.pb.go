@@ -226,6 +226,21 @@ func (m *Store) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xf8
 	}
+	if m.LeaderWeightUntilMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LeaderWeightUntilMs))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb8
+	}
+	if m.LeaderWeight != nil {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(math.Float64bits(float64(*m.LeaderWeight))))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb1
+	}
 	if len(m.GivenLabels) > 0 {
 		for k := range m.GivenLabels {
 			v := m.GivenLabels[k]
@@ -1668,6 +1683,12 @@ func (m *Store) SizeVT() (n int) {
 			n += mapEntrySize + 2 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
 		}
 	}
+	if m.LeaderWeight != nil {
+		n += 10
+	}
+	if m.LeaderWeightUntilMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.LeaderWeightUntilMs))
+	}
 	if m.Replaced {
 		n += 3
 	}
@@ -2977,6 +2998,37 @@ func (m *Store) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 			}
 			m.GivenLabels[mapkey] = mapvalue
 			iNdEx = postIndex
+		case 22:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaderWeight", wireType)
+			}
+			var v uint64
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
+			v2 := float64(math.Float64frombits(v))
+			m.LeaderWeight = &v2
+		case 23:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaderWeightUntilMs", wireType)
+			}
+			m.LeaderWeightUntilMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LeaderWeightUntilMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 47:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Replaced", wireType)

@@ -37,6 +37,9 @@ const (
 	StoreAction_STORE_ACTION_REPLACE StoreAction = 6
 	// Removes the weight that WEIGH has set, so that the size of the store's disk decides again.
 	StoreAction_STORE_ACTION_RESET_WEIGHT StoreAction = 7
+	// Sets the store's share of the leaders, and moves no replica.
+	StoreAction_STORE_ACTION_WEIGH_LEADERS       StoreAction = 8
+	StoreAction_STORE_ACTION_RESET_LEADER_WEIGHT StoreAction = 9
 )
 
 // Enum value maps for StoreAction.
@@ -50,16 +53,20 @@ var (
 		5: "STORE_ACTION_WEIGH",
 		6: "STORE_ACTION_REPLACE",
 		7: "STORE_ACTION_RESET_WEIGHT",
+		8: "STORE_ACTION_WEIGH_LEADERS",
+		9: "STORE_ACTION_RESET_LEADER_WEIGHT",
 	}
 	StoreAction_value = map[string]int32{
-		"STORE_ACTION_UNSPECIFIED":  0,
-		"STORE_ACTION_DRAIN":        1,
-		"STORE_ACTION_UNDRAIN":      2,
-		"STORE_ACTION_REMOVE":       3,
-		"STORE_ACTION_LABEL":        4,
-		"STORE_ACTION_WEIGH":        5,
-		"STORE_ACTION_REPLACE":      6,
-		"STORE_ACTION_RESET_WEIGHT": 7,
+		"STORE_ACTION_UNSPECIFIED":         0,
+		"STORE_ACTION_DRAIN":               1,
+		"STORE_ACTION_UNDRAIN":             2,
+		"STORE_ACTION_REMOVE":              3,
+		"STORE_ACTION_LABEL":               4,
+		"STORE_ACTION_WEIGH":               5,
+		"STORE_ACTION_REPLACE":             6,
+		"STORE_ACTION_RESET_WEIGHT":        7,
+		"STORE_ACTION_WEIGH_LEADERS":       8,
+		"STORE_ACTION_RESET_LEADER_WEIGHT": 9,
 	}
 )
 
@@ -152,10 +159,14 @@ type SteerStoreRequest struct {
 	Action StoreAction            `protobuf:"varint,2,opt,name=action,proto3,enum=miruvor.pd.v1.StoreAction" json:"action,omitempty"`
 	// With LABEL: labels that override the store's own. An empty value removes one.
 	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// With WEIGH.
+	// With WEIGH and WEIGH_LEADERS.
 	Weight float64 `protobuf:"fixed64,4,opt,name=weight,proto3" json:"weight,omitempty"`
 	// Only report the consequences.
-	DryRun        bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// With DRAIN and UNDRAIN, in place of store: several stores, of which all change or none.
+	Stores []uint64 `protobuf:"varint,6,rep,packed,name=stores,proto3" json:"stores,omitempty"`
+	// With WEIGH_LEADERS: how long the weight lasts. Zero: until it is reset.
+	ForMs         uint64 `protobuf:"varint,7,opt,name=for_ms,json=forMs,proto3" json:"for_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -223,6 +234,20 @@ func (x *SteerStoreRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *SteerStoreRequest) GetStores() []uint64 {
+	if x != nil {
+		return x.Stores
+	}
+	return nil
+}
+
+func (x *SteerStoreRequest) GetForMs() uint64 {
+	if x != nil {
+		return x.ForMs
+	}
+	return 0
 }
 
 type SteerStoreResponse struct {
@@ -1374,7 +1399,9 @@ type Drain struct {
 	// The store may be shut down.
 	Empty bool `protobuf:"varint,5,opt,name=empty,proto3" json:"empty,omitempty"`
 	// Why the drain cannot end at present, human-readable. Empty if it can.
-	Obstacle      string `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	Obstacle string `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// The store is empty and does not run, so it only remains to remove it.
+	Stopped       bool `protobuf:"varint,7,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1449,6 +1476,13 @@ func (x *Drain) GetObstacle() string {
 		return x.Obstacle
 	}
 	return ""
+}
+
+func (x *Drain) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
 }
 
 // Cancels the operation with this number, or the shard's administrator requests and running
@@ -3398,13 +3432,15 @@ var File_pdpb_admin_proto protoreflect.FileDescriptor
 
 const file_pdpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\x1a\x11pdpb/events.proto\x1a\x0fpdpb/kept.proto\x1a\x0fpdpb/time.proto\x1a\x11pdpb/verify.proto\"\x8f\x02\n" +
+	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\x1a\x11pdpb/events.proto\x1a\x0fpdpb/kept.proto\x1a\x0fpdpb/time.proto\x1a\x11pdpb/verify.proto\"\xbe\x02\n" +
 	"\x11SteerStoreRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x122\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1a.miruvor.pd.v1.StoreActionR\x06action\x12D\n" +
 	"\x06labels\x18\x03 \x03(\v2,.miruvor.pd.v1.SteerStoreRequest.LabelsEntryR\x06labels\x12\x16\n" +
 	"\x06weight\x18\x04 \x01(\x01R\x06weight\x12\x17\n" +
-	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x1a9\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x16\n" +
+	"\x06stores\x18\x06 \x03(\x04R\x06stores\x12\x15\n" +
+	"\x06for_ms\x18\a \x01(\x04R\x05forMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
@@ -3499,7 +3535,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x19\n" +
 	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\x122\n" +
 	"\x06action\x18\x05 \x01(\x0e2\x1a.miruvor.pd.v1.ShardActionR\x06action\x12\x14\n" +
-	"\x05nonce\x18\x06 \x01(\x04R\x05nonce\"\xac\x01\n" +
+	"\x05nonce\x18\x06 \x01(\x04R\x05nonce\"\xc6\x01\n" +
 	"\x05Drain\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12#\n" +
 	"\rreplicas_left\x18\x02 \x01(\rR\freplicasLeft\x12\x1d\n" +
@@ -3507,7 +3543,8 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"bytes_left\x18\x03 \x01(\x04R\tbytesLeft\x12\x17\n" +
 	"\aleft_ms\x18\x04 \x01(\x04R\x06leftMs\x12\x14\n" +
 	"\x05empty\x18\x05 \x01(\bR\x05empty\x12\x1a\n" +
-	"\bobstacle\x18\x06 \x01(\tR\bobstacle\"E\n" +
+	"\bobstacle\x18\x06 \x01(\tR\bobstacle\x12\x18\n" +
+	"\astopped\x18\a \x01(\bR\astopped\"E\n" +
 	"\x15CancelOperatorRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\"\x18\n" +
@@ -3635,7 +3672,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\awaiting\x18\t \x01(\rR\awaiting\x120\n" +
 	"\x14conflicts_per_second\x18\n" +
 	" \x01(\x01R\x12conflictsPerSecond\x121\n" +
-	"\x15lock_waits_per_second\x18\v \x01(\x01R\x12lockWaitsPerSecond*\xdf\x01\n" +
+	"\x15lock_waits_per_second\x18\v \x01(\x01R\x12lockWaitsPerSecond*\xa5\x02\n" +
 	"\vStoreAction\x12\x1c\n" +
 	"\x18STORE_ACTION_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12STORE_ACTION_DRAIN\x10\x01\x12\x18\n" +
@@ -3644,7 +3681,9 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x12STORE_ACTION_LABEL\x10\x04\x12\x16\n" +
 	"\x12STORE_ACTION_WEIGH\x10\x05\x12\x18\n" +
 	"\x14STORE_ACTION_REPLACE\x10\x06\x12\x1d\n" +
-	"\x19STORE_ACTION_RESET_WEIGHT\x10\a*\xa3\x01\n" +
+	"\x19STORE_ACTION_RESET_WEIGHT\x10\a\x12\x1e\n" +
+	"\x1aSTORE_ACTION_WEIGH_LEADERS\x10\b\x12$\n" +
+	" STORE_ACTION_RESET_LEADER_WEIGHT\x10\t*\xa3\x01\n" +
 	"\vShardAction\x12\x1c\n" +
 	"\x18SHARD_ACTION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +

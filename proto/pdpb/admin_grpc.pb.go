@@ -82,7 +82,7 @@ type PlacementClient interface {
 	PlanBalance(ctx context.Context, in *PlanBalanceRequest, opts ...grpc.CallOption) (*PlanBalanceResponse, error)
 	ListOperators(ctx context.Context, in *ListOperatorsRequest, opts ...grpc.CallOption) (*ListOperatorsResponse, error)
 	CancelOperator(ctx context.Context, in *CancelOperatorRequest, opts ...grpc.CallOption) (*CancelOperatorResponse, error)
-	// The health entries, operations and elections of the last days.
+	// The health entries, operations, changes of settings and elections of the last days.
 	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
 	ListSchedulers(ctx context.Context, in *ListSchedulersRequest, opts ...grpc.CallOption) (*ListSchedulersResponse, error)
 	// Pause or resume one scheduler, or all of them.
@@ -437,7 +437,7 @@ type PlacementServer interface {
 	PlanBalance(context.Context, *PlanBalanceRequest) (*PlanBalanceResponse, error)
 	ListOperators(context.Context, *ListOperatorsRequest) (*ListOperatorsResponse, error)
 	CancelOperator(context.Context, *CancelOperatorRequest) (*CancelOperatorResponse, error)
-	// The health entries, operations and elections of the last days.
+	// The health entries, operations, changes of settings and elections of the last days.
 	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
 	ListSchedulers(context.Context, *ListSchedulersRequest) (*ListSchedulersResponse, error)
 	// Pause or resume one scheduler, or all of them.

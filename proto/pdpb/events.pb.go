@@ -113,14 +113,15 @@ func (x *ListEventsResponse) GetPersistent() bool {
 	return false
 }
 
-// Event is an entry of the cluster's health, a series of operations, or an election among the placement drivers.
+// Event is an entry of the cluster's health, a series of operations, an administrator's change, or an election
+// among the placement drivers.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies the event while it is listed.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// "issue", "notice", "operation" or "election".
+	// "issue", "notice", "operation", "change" or "election".
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// As Finding.kind, or Operator.by.
+	// As Finding.kind, or Operator.by. Of a change: "setting", "quota" or "store".
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The latest description.
 	What string `protobuf:"bytes,4,opt,name=what,proto3" json:"what,omitempty"`

@@ -30,6 +30,7 @@ const (
 
 	NoticeStoreAvoided = "store_avoided" // a slow or unsteady store gets no leaders or new replicas
 	NoticeStopGranted  = "stop_granted"  // a store holds the grant to stop
+	NoticeLeaderWeight = "leader_weight" // an administrator has set a store's weight for leaders
 
 	FindingDrainStuck  = "drain_stuck"   // a store is being drained, and some of its replicas cannot leave
 	NoticeReplicasStay = "replicas_stay" // a store has the weight 0, and some of its replicas cannot leave
@@ -71,6 +72,8 @@ const (
 
 	NoticeIsolationUnused      = "isolation_unused"       // the shard of an isolated namespace has outlived it
 	NoticeIsolationEndedSplits = "isolation_ended_splits" // isolations have filled a store with replicas, so its shards do not split
+
+	NoticeManyShards = "many_shards" // the stores have more replicas than split.max-replicas, as after shrinking the cluster
 
 	NoticeSplitOneNamespace = "split_one_namespace" // a shard does not split, because one namespace holds most of it
 	NoticeSplitOff          = "split_off"           // a shard is above split.bytes, and automatic splits are off

@@ -5596,7 +5596,12 @@ type StoreStatus struct {
 	Leaders         uint32                 `protobuf:"varint,4,opt,name=leaders,proto3" json:"leaders,omitempty"`
 	LastReportMsAgo uint64                 `protobuf:"varint,5,opt,name=last_report_ms_ago,json=lastReportMsAgo,proto3" json:"last_report_ms_ago,omitempty"`
 	// Its relative share of the replicas: Store.weight, or else what follows from the size of its disk.
-	Weight        *float64 `protobuf:"fixed64,6,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
+	Weight *float64 `protobuf:"fixed64,6,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
+	// Store.leader_weight while it is in effect, and for how much longer. Zero: without an end.
+	LeaderWeight       *float64 `protobuf:"fixed64,7,opt,name=leader_weight,json=leaderWeight,proto3,oneof" json:"leader_weight,omitempty"`
+	LeaderWeightLeftMs uint64   `protobuf:"varint,8,opt,name=leader_weight_left_ms,json=leaderWeightLeftMs,proto3" json:"leader_weight_left_ms,omitempty"`
+	// It has been drained, and no shard needs it any more, whether or not it runs.
+	Drained       bool `protobuf:"varint,9,opt,name=drained,proto3" json:"drained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5671,6 +5676,27 @@ func (x *StoreStatus) GetWeight() float64 {
 		return *x.Weight
 	}
 	return 0
+}
+
+func (x *StoreStatus) GetLeaderWeight() float64 {
+	if x != nil && x.LeaderWeight != nil {
+		return *x.LeaderWeight
+	}
+	return 0
+}
+
+func (x *StoreStatus) GetLeaderWeightLeftMs() uint64 {
+	if x != nil {
+		return x.LeaderWeightLeftMs
+	}
+	return 0
+}
+
+func (x *StoreStatus) GetDrained() bool {
+	if x != nil {
+		return x.Drained
+	}
+	return false
 }
 
 type ListShardsRequest struct {
@@ -6962,15 +6988,19 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05shard\x18\b \x01(\x04R\x05shard\"\x13\n" +
 	"\x11ListStoresRequest\"H\n" +
 	"\x12ListStoresResponse\x122\n" +
-	"\x06stores\x18\x01 \x03(\v2\x1a.miruvor.pd.v1.StoreStatusR\x06stores\"\xf7\x01\n" +
+	"\x06stores\x18\x01 \x03(\v2\x1a.miruvor.pd.v1.StoreStatusR\x06stores\"\x80\x03\n" +
 	"\vStoreStatus\x12,\n" +
 	"\x05store\x18\x01 \x01(\v2\x16.miruvor.meta.v1.StoreR\x05store\x12/\n" +
 	"\x05stats\x18\x02 \x01(\v2\x19.miruvor.pd.v1.StoreStatsR\x05stats\x12\x1a\n" +
 	"\breplicas\x18\x03 \x01(\rR\breplicas\x12\x18\n" +
 	"\aleaders\x18\x04 \x01(\rR\aleaders\x12+\n" +
 	"\x12last_report_ms_ago\x18\x05 \x01(\x04R\x0flastReportMsAgo\x12\x1b\n" +
-	"\x06weight\x18\x06 \x01(\x01H\x00R\x06weight\x88\x01\x01B\t\n" +
-	"\a_weight\"+\n" +
+	"\x06weight\x18\x06 \x01(\x01H\x00R\x06weight\x88\x01\x01\x12(\n" +
+	"\rleader_weight\x18\a \x01(\x01H\x01R\fleaderWeight\x88\x01\x01\x121\n" +
+	"\x15leader_weight_left_ms\x18\b \x01(\x04R\x12leaderWeightLeftMs\x12\x18\n" +
+	"\adrained\x18\t \x01(\bR\adrainedB\t\n" +
+	"\a_weightB\x10\n" +
+	"\x0e_leader_weight\"+\n" +
 	"\x11ListShardsRequest\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\x04R\x06shards\"H\n" +
 	"\x12ListShardsResponse\x122\n" +
