@@ -170,6 +170,11 @@ func (a *accessService) change(ctx context.Context, local bool, edit func(*acces
 	if err != nil {
 		return nil, a.service.statusOf(t, err)
 	}
+	if next != nil {
+		for _, line := range access.QuotaChanges(current.Record(), next) {
+			t.events.Changed(pdpb.ChangeOfQuota, line, time.Now())
+		}
+	}
 	return t, nil
 }
 

@@ -41,33 +41,38 @@ func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.
 func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdpb.SetConfigResponse, error) {
 	resp := &pdpb.SetConfigResponse{}
 	err := a.do(ctx, func(c *coordinator) (err error) {
-		if s, ok := pdpb.LookupDurabilitySetting(req.Name); ok {
-			resp.Statement, err = c.setDurability(ctx, s, req)
+		if resp.Statement, err = c.setConfig(ctx, req); err != nil {
 			return err
 		}
-		if req.Name == pdpb.LeaseSetting {
-			resp.Statement, err = leaseSetting{c}.set(ctx, req.Value)
-			return err
-		}
-		if err := c.checkConfirmed(req); err != nil {
-			return err
-		}
-		before := c.placing.rules
-		err = c.updateConfig(ctx, func(s *pdpb.SchedulerRecord) (err error) {
-			s.Settings, err = placement.Change(s.Settings, req.Name, req.Value)
-			if err != nil {
-				return meta.Refuse("%v", err)
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-		c.log.Info("a setting of placement changed", "name", req.Name, "value", req.Value)
-		resp.Statement = c.describeChange(req.Name, before)
+		c.events.Changed(pdpb.ChangeOfSetting, fmt.Sprintf("%s is set to %s", req.Name, cmp.Or(req.Value, "its default")), time.Now())
 		return nil
 	})
 	return resp, err
+}
+
+func (c *coordinator) setConfig(ctx context.Context, req *pdpb.SetConfigRequest) (statement []string, err error) {
+	if s, ok := pdpb.LookupDurabilitySetting(req.Name); ok {
+		return c.setDurability(ctx, s, req)
+	}
+	if req.Name == pdpb.LeaseSetting {
+		return leaseSetting{c}.set(ctx, req.Value)
+	}
+	if err := c.checkConfirmed(req); err != nil {
+		return nil, err
+	}
+	before := c.placing.rules
+	err = c.updateConfig(ctx, func(s *pdpb.SchedulerRecord) (err error) {
+		s.Settings, err = placement.Change(s.Settings, req.Name, req.Value)
+		if err != nil {
+			return meta.Refuse("%v", err)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.log.Info("a setting of placement changed", "name", req.Name, "value", req.Value)
+	return c.describeChange(req.Name, before), nil
 }
 
 // checkConfirmed refuses a risky change of a setting, unless the request says that the administrator has confirmed

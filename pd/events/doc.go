@@ -1,5 +1,6 @@
 // Package events keeps the list that `miructl cluster events` and the console show: the entries of the cluster's
-// health, the operations and the elections of the last days, each with its beginning and end.
+// health, the operations, the administrators' changes and the elections of the last days, each with its beginning and
+// end.
 //
 // The leading placement driver owns one [Log] for its term, feeds it, and saves its changes in etcd (pd/events.go).
 // The list only reports, and no decision depends on it. This package has no goroutine, clock or I/O, and imports no

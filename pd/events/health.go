@@ -63,7 +63,13 @@ func (l *Log) see(eventType string, f *pdpb.Finding, seen map[*entry]int, now ti
 // figures change while it lasts. So the subject is the text without its figures, and the topic is its first words. A
 // poor guess costs only a line too many or too few in the list.
 func classify(f *pdpb.Finding) (topic, subject string) {
-	if f.Kind != "" {
+	switch f.Kind {
+	case "":
+	case pdpb.FindingRequestsTimeOut:
+		return f.Kind, "" // The store, the shard and the router are those of the latest timeouts, and keep changing.
+	case pdpb.FindingDrainStuck, pdpb.NoticeReplicasStay:
+		return f.Kind, fmt.Sprint(f.Store) // The shard is only an example.
+	default:
 		return f.Kind, fmt.Sprintf("%d %d %d %s", f.Store, f.FromStore, f.Shard, f.Router)
 	}
 	var first, words []string

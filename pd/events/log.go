@@ -83,13 +83,23 @@ func (l *Log) List(now time.Time) []*pdpb.Event {
 
 // Elected records that the named placement driver has become the leader.
 func (l *Log) Elected(name string, now time.Time) {
+	l.note(pdpb.EventElection, "", name, fmt.Sprintf("placement driver %s became the leader", name), now)
+}
+
+// Changed records an administrator's change of the given kind, such as [pdpb.ChangeOfSetting].
+func (l *Log) Changed(kind, what string, now time.Time) {
+	l.note(pdpb.EventChange, kind, what, what, now)
+}
+
+// note records an occurrence that takes no time.
+func (l *Log) note(eventType, kind, subject, what string, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e := l.entryFor(pdpb.EventElection, identityOf(pdpb.EventElection, name), now)
+	e := l.entryFor(eventType, identityOf(eventType+kind, subject), now)
 	if e == nil {
 		return
 	}
-	e.Event.What = shorten(fmt.Sprintf("placement driver %s became the leader", name))
+	e.Event.Kind, e.Event.What = kind, shorten(what)
 	e.Event.Count++
 	e.end(now)
 }

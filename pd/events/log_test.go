@@ -281,3 +281,22 @@ func TestAFailedWriteIsRepeatedAndADamagedRecordDropped(t *testing.T) {
 		t.Errorf("etcd has the events %d", slices.Sorted(maps.Keys(s.etcd)))
 	}
 }
+
+func TestOneSlowMinuteIsOneEvent(t *testing.T) {
+	s := newScene(t)
+	for i := range uint64(60) {
+		s.pass(1, &pdpb.Finding{Kind: pdpb.FindingRequestsTimeOut, Store: 1 + i%3, Shard: i, Router: fmt.Sprint(i % 2), What: "timeouts"})
+	}
+	s.pass(1)
+	s.wants("0-60 x1 timeouts")
+}
+
+func TestAChangeOutlastsItsLeader(t *testing.T) {
+	s := newScene(t)
+	for _, what := range []string{"a is set to 1", "a is set to 2"} {
+		s.Changed(pdpb.ChangeOfSetting, what, s.now)
+		s.pass(1)
+	}
+	s.changeLeader()
+	s.wants("1-1 x1 a is set to 2", "0-0 x1 a is set to 1")
+}
