@@ -49,6 +49,9 @@ type placing struct {
 	history schedule.History
 	// locality is where the traffic of each shard comes from.
 	locality schedule.Locality
+	// shrinkage watches for deletions, and shrinking is its latest result.
+	shrinkage schedule.Shrinkage
+	shrinking bool
 }
 
 // pendingRemoval lists the stores that are about to be dropped from a shard's record in etcd. First the shard must
@@ -231,6 +234,7 @@ func (c *coordinator) pass(ctx context.Context, now time.Time) error {
 	} else {
 		c.placing.locality = c.placing.locality.Observe(c.placing.survey, c.placing.rules)
 	}
+	c.placing.shrinking = c.placing.shrinkage.Observe(c.placing.survey)
 	if err := c.storeDueWeightScale(ctx); err != nil {
 		return err
 	}
@@ -298,8 +302,19 @@ func (c *coordinator) input() schedule.Input {
 		Requests:   c.adminRequests(),
 		History:    &c.placing.history,
 		Locality:   c.placing.locality,
+		Shrinking:  c.placing.shrinking,
 		MaySplit:   func(id ident.ShardID) error { return c.maySplit(id, time.Now()) },
 	}
+}
+
+// detachedInput returns the input for a forecast that runs on another goroutine.
+func (c *coordinator) detachedInput() schedule.Input {
+	in, paused := c.input(), map[string]bool{}
+	for _, s := range schedule.All() {
+		paused[s.Name] = in.Paused(s.Name)
+	}
+	in.Paused = func(name string) bool { return paused[name] }
+	return in
 }
 
 // everything is a special scheduler name. Pausing it pauses all schedulers.

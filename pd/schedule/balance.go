@@ -126,6 +126,9 @@ func (ps *pass) mostToMove(from, to int) float64 {
 	if ps.ReplicaWeight(from) <= 0 {
 		return math.Inf(1)
 	}
+	if ps.awaitsDeletion(from, to) {
+		return 0
+	}
 	return ps.gap(from, to) / (gapShare * (1/ps.ReplicaWeight(from) + 1/ps.ReplicaWeight(to)))
 }
 
@@ -304,6 +307,7 @@ func explainBalance(ps *pass, sh *cluster.ShardInfo) {
 		ps.say(notMovable)
 		return
 	}
+	ps.explainShrinkage()
 	targets := ps.byLoad()
 	for j := range sh.Peers {
 		from := ps.Place(sh.Peers[j].Store())
@@ -340,6 +344,7 @@ func explainBalanceOf(ps *pass, at int) {
 		ps.say("it has only %s: %s", ps.freeSpace(at), ps.reliefOf(at))
 		return
 	}
+	ps.explainShrinkage()
 	for _, to := range ps.byLoad() {
 		if to == at || ps.mostToMove(at, to) < ps.LeastBurden() {
 			continue

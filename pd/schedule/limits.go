@@ -15,6 +15,18 @@ const (
 	sameSize = 0.25
 )
 
+// Thresholds and delays for noticing a deletion (balance_shrinkage.go).
+const (
+	// A shard shrinks if it has lost the fraction shrinkShare of its size, and at least minShrinkBytes, within
+	// shrinkWindow. A compaction can look the same, which only postpones some moves.
+	shrinkShare    = 1.0 / 16
+	minShrinkBytes = 512 << 10
+	// shrinkWindow is also how long no shard must shrink before a deletion counts as over.
+	shrinkWindow = 3 * time.Minute
+	// maxShrinkage ends the wait in a cluster whose shards shrink all the time, such as one of queues.
+	maxShrinkage = time.Hour
+)
+
 // Limits for the layout of a new cluster (first.go).
 const (
 	// repeatShare is the multiple of the mean number of shards that one set of stores may get.

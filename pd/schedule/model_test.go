@@ -43,6 +43,9 @@ type model struct {
 	mSplits
 	origins  cluster.Origins
 	locality Locality
+
+	shrinkage Shrinkage
+	shrinking bool
 }
 
 type mStore struct {
@@ -163,6 +166,7 @@ func (m *model) tick() {
 	}
 	survey := m.paint()
 	m.locality = m.locality.Observe(survey, m.rules)
+	m.shrinking = m.shrinkage.Observe(survey)
 	acts, _ := m.controller.Advance(survey)
 	for _, act := range acts {
 		m.check(survey, act)
@@ -181,7 +185,7 @@ func (m *model) tick() {
 
 func (m *model) input(survey *cluster.Survey) Input {
 	return Input{
-		Survey: survey, Rules: m.rules, Controller: m.controller, Locality: m.locality,
+		Survey: survey, Rules: m.rules, Controller: m.controller, Locality: m.locality, Shrinking: m.shrinking,
 		Paused:  func(name string) bool { return slices.Contains(m.paused, name) },
 		History: &m.history, MaySplit: func(ident.ShardID) error { return m.refusal },
 	}

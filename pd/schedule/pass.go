@@ -59,6 +59,8 @@ type Input struct {
 	// near these routers. It must be empty while the locality scheduler is paused, so that the pause turns this
 	// preference off everywhere.
 	Locality Locality
+	// Shrinking is the result of [Shrinkage.Observe] for this survey.
+	Shrinking bool
 	// MaySplit returns an error if a shard's current state rules out any split, automatic or manual. It may be nil if
 	// the field History is nil, because no splits are planned then.
 	MaySplit func(ident.ShardID) error
@@ -89,6 +91,7 @@ type pass struct {
 	requests   []AdminRequest
 	history    *History
 	locality   Locality
+	shrinking  bool
 	maySplit   func(ident.ShardID) error
 	isPaused   func(name string) bool
 	// busy marks, by index, the shards that have an operation or were given one in this pass.
@@ -118,6 +121,7 @@ func open(in Input) *pass {
 		requests:    in.Requests,
 		history:     cmp.Or(in.History, &History{}),
 		locality:    in.Locality,
+		shrinking:   in.Shrinking,
 		maySplit:    in.MaySplit,
 		isPaused:    in.Paused,
 		busy:        make([]bool, len(in.Survey.Shards)),
