@@ -2,14 +2,12 @@ package pd
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
@@ -25,6 +23,7 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 	// Work on a copy of the request. The callback below modifies it, and may do so even after ChangeShard has
 	// returned, if ctx ends first.
 	req = proto.CloneOf(req)
+	var warn func() []string
 	err := a.do(ctx, func(c *coordinator) error {
 		sh := c.placing.survey.Shard(ident.ShardID(req.Shard))
 		if sh == nil {
@@ -60,6 +59,8 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 		}
 		op.Urgent, op.Nonce = true, req.Nonce
 		resp.Statement = notes
+		in, running := c.detachedInput(), c.placing.controller.Running()
+		warn = func() []string { return schedule.WarnOfUndoing(in, running, op) }
 		if len(op.Steps) == 0 {
 			resp.Statement = append(resp.Statement, "nothing to change")
 		} else if !req.DryRun {
@@ -73,6 +74,9 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 		resp.Operator = c.described(op, sh)
 		return nil
 	})
+	if err == nil && warn != nil {
+		resp.Statement = append(resp.Statement, warn()...) // A forecast takes time, so it must not hold up the coordinator.
+	}
 	return resp, err
 }
 
@@ -115,7 +119,7 @@ func (c *coordinator) resumeChange(ctx context.Context, sh *cluster.ShardInfo, r
 	return false, nil
 }
 
-// targetLayout returns the placement of replicas that the administrator asks for, and warnings about that placement.
+// targetLayout returns the placement of replicas that the administrator asks for, and notes about that placement.
 // If no target store was named, targetLayout chooses one and records it in the AdminRequest.
 func (c *coordinator) targetLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest, request *pdpb.AdminRequest) (operation.Layout, []string, error) {
 	pc := placement.NewPlanContext(c.placing.survey, c.placing.rules)
@@ -127,7 +131,7 @@ func (c *coordinator) targetLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardR
 	case pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER:
 		to, err := chooseLeader(pc, sh, to)
 		request.From, request.To = 0, uint64(to)
-		return layout.LedBy(to), warnOfLocality(c.input(), sh, to), err
+		return layout.LedBy(to), nil, err
 	case pdpb.ShardAction_SHARD_ACTION_MOVE:
 		if !layout.Has(from) {
 			return layout, nil, meta.Refuse("shard %v has no replica on store %v, but on %v", sh.ID, from, layout)
@@ -138,37 +142,15 @@ func (c *coordinator) targetLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardR
 	case pdpb.ShardAction_SHARD_ACTION_ADD_REPLICA:
 		to, err := chooseHost(pc, sh, 0, to)
 		request.From, request.To = 0, uint64(to)
-		return layout.With(to), c.warn(len(layout.Voters) + 1), err
+		return layout.With(to), nil, err
 	case pdpb.ShardAction_SHARD_ACTION_REMOVE_REPLICA:
 		if !layout.Has(from) {
 			return layout, nil, meta.Refuse("shard %v has no replica on store %v, but on %v", sh.ID, from, layout)
 		}
-		left := len(layout.Voters) - 1
-		return layout.Without(from).LedBy(0), append(c.warn(left), survival(left)), nil
+		return layout.Without(from).LedBy(0), []string{survival(len(layout.Voters) - 1)}, nil
 	default:
 		return layout, nil, meta.Refuse("this version does not know the action %v", req.Action)
 	}
-}
-
-// warn returns a warning if a change would leave a shard with more or fewer voters than configured, because the
-// repair scheduler will undo such a change.
-func (c *coordinator) warn(voters int) []string {
-	if wanted := c.placing.rules.Replicas; voters != wanted && !c.paused("repair") && !c.paused(everything) {
-		return []string{fmt.Sprintf("%s wanted, so the scheduler repair will undo this: "+
-			"pause it (miructl scheduler pause repair), or change the target (miructl config set placement.replicas)",
-			plural.Choose(wanted, "replica is", "replicas are"))}
-	}
-	return nil
-}
-
-// warnOfLocality warns that the locality scheduler will undo a transfer which takes a leader away from the source of
-// its traffic.
-func warnOfLocality(in schedule.Input, sh *cluster.ShardInfo, to ident.StoreID) []string {
-	if in.Paused(schedule.LocalityScheduler) || !in.Locality.Holds(sh, to, in.Survey.At) {
-		return nil
-	}
-	return []string{fmt.Sprintf("store %v is nearer to the shard's traffic, so the scheduler locality may undo this: "+
-		"to prevent that, pause it (miructl scheduler pause locality)", sh.Leader.Store())}
 }
 
 // chooseHost returns the store for a new replica of the shard. If "to" is zero, chooseHost picks the best store.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -13,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/pd/placement"
 	"github.com/miruvor/miruvor/pd/schedule"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -23,44 +25,28 @@ import (
 func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error) {
 	resp := &pdpb.SteerStoreResponse{}
 	var preview func() []string
-	err := a.do(ctx, func(c *coordinator) (err error) {
-		c.updateSurvey(time.Now()) // Refresh the survey, because the store may have registered a moment ago.
-		id := ident.StoreID(req.Store)
-		info := c.placing.survey.Store(id)
-		if info == nil {
-			return meta.Refuse("there is no store %v", id)
-		}
-		var change func(*metapb.Store) error
-		switch req.Action {
-		case pdpb.StoreAction_STORE_ACTION_DRAIN:
-			resp.Statement, change, err = c.drain(info, req.DryRun)
-		case pdpb.StoreAction_STORE_ACTION_UNDRAIN:
-			resp.Statement, change = undrain(info, req.DryRun)
-		case pdpb.StoreAction_STORE_ACTION_REMOVE:
-			resp.Statement, change, err = c.remove(info)
-		case pdpb.StoreAction_STORE_ACTION_LABEL:
-			resp.Statement, change = relabel(info, c.placing.rules, req.Labels)
-		case pdpb.StoreAction_STORE_ACTION_WEIGH:
-			resp.Statement, change, err = c.weigh(info, req.Weight)
-		case pdpb.StoreAction_STORE_ACTION_RESET_WEIGHT:
-			resp.Statement, change = resetWeight(info)
-		case pdpb.StoreAction_STORE_ACTION_REPLACE:
-			resp.Statement, err = c.approveReplacement(id, req.DryRun)
-			return err
-		default:
-			return meta.Refuse("this version does not know the action %v", req.Action)
-		}
+	err := a.do(ctx, func(c *coordinator) error {
+		c.updateSurvey(time.Now()) // Refresh the survey, because a store may have registered a moment ago.
+		ids, err := c.storesOf(req)
 		if err != nil {
 			return err
 		}
-		if preview, err = c.previewStore(id, change, req.DryRun); err != nil || req.DryRun {
+		var change func(*metapb.Store) error
+		if resp.Statement, change, err = c.planStoreChange(ids, req); err != nil || change == nil {
+			return err
+		}
+		if preview, err = c.previewStores(ids, change, req); err != nil || req.DryRun {
 			return err
 		}
 		// Fix the scale first, so that the change cannot shift it.
 		if err := c.storeWeightScale(ctx); err != nil {
 			return err
 		}
-		return c.changeStore(ctx, id, change)
+		if err := c.changeStores(ctx, ids, change); err != nil {
+			return err
+		}
+		c.events.Changed(pdpb.ChangeOfStore, describeStoreChange(ids, req, resp.Statement), time.Now())
+		return nil
 	})
 	if err == nil && preview != nil {
 		resp.Statement = append(resp.Statement, preview()...)
@@ -68,82 +54,162 @@ func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*p
 	return resp, err
 }
 
-// previewStore returns a function that warns of what the schedulers could not do after a change of a store's record. For
+// storesOf returns the stores that a request names, in order and each once.
+func (c *coordinator) storesOf(req *pdpb.SteerStoreRequest) ([]ident.StoreID, error) {
+	var ids []ident.StoreID
+	for _, id := range req.Stores {
+		ids = append(ids, ident.StoreID(id))
+	}
+	if req.Store != 0 || len(ids) == 0 {
+		ids = append(ids, ident.StoreID(req.Store))
+	}
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
+	switch {
+	case len(ids) > 1 && req.Action != pdpb.StoreAction_STORE_ACTION_DRAIN && req.Action != pdpb.StoreAction_STORE_ACTION_UNDRAIN:
+		return nil, meta.Refuse("only a drain and its cancellation take several stores: name one")
+	case len(ids) > meta.MaxChangedStores:
+		return nil, meta.Refuse("%d stores: name at most %d at once", len(ids), meta.MaxChangedStores)
+	}
+	for _, id := range ids {
+		if c.placing.survey.Store(id) == nil {
+			return nil, meta.Refuse("there is no store %v", id)
+		}
+	}
+	return ids, nil
+}
+
+// planStoreChange checks a request. It returns the answer, and the change of each store's record, or nil if the action
+// needs none.
+func (c *coordinator) planStoreChange(ids []ident.StoreID, req *pdpb.SteerStoreRequest) (statement []string, change func(*metapb.Store) error, err error) {
+	switch info := c.placing.survey.Store(ids[0]); req.Action {
+	case pdpb.StoreAction_STORE_ACTION_DRAIN:
+		return c.drain(ids, req.DryRun)
+	case pdpb.StoreAction_STORE_ACTION_UNDRAIN:
+		statement, change = undrain(ids, req.DryRun)
+	case pdpb.StoreAction_STORE_ACTION_REMOVE:
+		return c.remove(info)
+	case pdpb.StoreAction_STORE_ACTION_LABEL:
+		statement, change = relabel(info, c.placing.rules, req.Labels)
+	case pdpb.StoreAction_STORE_ACTION_WEIGH:
+		return c.weigh(info, req.Weight)
+	case pdpb.StoreAction_STORE_ACTION_RESET_WEIGHT:
+		statement, change = resetWeight(info)
+	case pdpb.StoreAction_STORE_ACTION_WEIGH_LEADERS:
+		return c.weighLeaders(info, req.Weight, req.ForMs)
+	case pdpb.StoreAction_STORE_ACTION_RESET_LEADER_WEIGHT:
+		statement, change = resetLeaderWeight(info)
+	case pdpb.StoreAction_STORE_ACTION_REPLACE:
+		statement, err = c.approveReplacement(info.ID, req.DryRun)
+	default:
+		err = meta.Refuse("this version does not know the action %v", req.Action)
+	}
+	return statement, change, err
+}
+
+// describeStoreChange returns the text of the event for a command that has changed stores.
+func describeStoreChange(ids []ident.StoreID, req *pdpb.SteerStoreRequest, statement []string) string {
+	switch req.Action {
+	case pdpb.StoreAction_STORE_ACTION_DRAIN:
+		return "a drain of " + phrase.Stores(ids) + " begins"
+	case pdpb.StoreAction_STORE_ACTION_UNDRAIN:
+		return "the drain of " + phrase.Stores(ids) + " is cancelled"
+	default:
+		return strings.Join(statement, "; ")
+	}
+}
+
+// previewStores returns a function that warns of what the schedulers could not do after a change of stores' records. For
 // a dry run it also lists the moves. The function takes time and shares no state, so the caller runs it on its own
 // goroutine.
-func (c *coordinator) previewStore(id ident.StoreID, change func(*metapb.Store) error, dryRun bool) (_ func() []string, err error) {
-	actual, running := c.input(), c.placing.controller.Running()
-	paused := map[string]bool{}
-	for _, s := range schedule.All() {
-		paused[s.Name] = actual.Paused(s.Name)
-	}
-	actual.Paused = func(name string) bool { return paused[name] }
+func (c *coordinator) previewStores(ids []ident.StoreID, change func(*metapb.Store) error, req *pdpb.SteerStoreRequest) (_ func() []string, err error) {
+	actual, running := c.detachedInput(), c.placing.controller.Running()
 	survey, supposed := actual.Survey, actual
-	c.withView(func(v *cluster.View) { supposed.Survey, err = v.SurveyIf(id, change, survey.At) })
+	c.withView(func(v *cluster.View) { supposed.Survey, err = v.SurveyIf(ids, change, survey.At) })
 	if err != nil {
 		return nil, err
 	}
 	supposed.Survey.WeightScale = survey.WeightScale.Or(survey.Stores)
-	return func() []string {
+	return func() (lines []string) {
 		switch {
-		case !survey.Settled && dryRun:
+		case !survey.Settled && req.DryRun:
 			return []string{"the moves are not known yet: " + survey.Obstacle}
 		case !survey.Settled:
 			return nil
 		}
 		preview := schedule.NewPreview(supposed, running)
-		if !dryRun {
-			return preview.Warnings()
+		if req.DryRun {
+			lines = preview.Moves(schedule.NewPreview(actual, running))
 		}
-		return append(preview.Moves(schedule.NewPreview(actual, running)), preview.Warnings()...)
+		lines = append(lines, preview.Warnings()...)
+		if req.Action == pdpb.StoreAction_STORE_ACTION_DRAIN {
+			lines = append(lines, preview.Costs()...)
+		}
+		return lines
 	}, nil
 }
 
-// changeStore changes a store's record, in etcd and in the in-memory cluster.View.
 func (c *coordinator) changeStore(ctx context.Context, id ident.StoreID, change func(*metapb.Store) error) error {
+	return c.changeStores(ctx, []ident.StoreID{id}, change)
+}
+
+// changeStores changes the records of all given stores or of none, in etcd and in the in-memory cluster.View.
+func (c *coordinator) changeStores(ctx context.Context, ids []ident.StoreID, change func(*metapb.Store) error) error {
 	release, err := c.holdRegistry(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	store, err := c.metaTerm.ChangeStore(ctx, id, change)
+	stores, err := c.metaTerm.ChangeStores(ctx, ids, change)
 	if err != nil {
 		c.stale = true // the write may have taken effect, so read etcd again
 		return err
 	}
-	c.withView(func(v *cluster.View) { v.ApplyStore(store.Store, uint64(store.Revision)) })
+	c.withView(func(v *cluster.View) {
+		for _, store := range stores {
+			v.ApplyStore(store.Store, uint64(store.Revision))
+		}
+	})
 	c.updateSurvey(time.Now())
-	c.log.Info("store updated", "store", id, "state", store.State, "weight", store.Weight, "labels", store.GivenLabels)
+	for _, store := range stores {
+		c.log.Info("store updated", "store", store.Id, "state", store.State, "weight", store.Weight, "labels", store.GivenLabels)
+	}
 	c.notifyStreams()
 	return nil
 }
 
-func (c *coordinator) drain(info *cluster.StoreInfo, dryRun bool) ([]string, func(*metapb.Store) error, error) {
-	if info.State == metapb.StoreState_STORE_STATE_REMOVED {
-		return nil, nil, meta.Refuse("store %v was removed", info.ID)
+func (c *coordinator) drain(ids []ident.StoreID, dryRun bool) ([]string, func(*metapb.Store) error, error) {
+	format := "store %v is draining: %s, %s to move; it gets no new replicas"
+	if dryRun {
+		format = "store %v will be drained: %s, %s to move; it will get no new replicas"
 	}
-	if err := placement.CanDrain(c.placing.survey, c.placing.rules, info.ID); err != nil {
+	var notes, words []string
+	for _, id := range ids {
+		if c.placing.survey.Store(id).State == metapb.StoreState_STORE_STATE_REMOVED {
+			return nil, nil, meta.Refuse("store %v was removed", id)
+		}
+		left := c.drainProgress(id)
+		notes = append(notes, fmt.Sprintf(format, id, plural.Of(left.ReplicasLeft, "replica"), humanize.IBytes(left.BytesLeft)))
+		words = append(words, id.String())
+	}
+	if err := placement.CanDrain(c.placing.survey, c.placing.rules, ids...); err != nil {
 		return nil, nil, meta.Refuse("%v", err)
 	}
-	left := c.drainProgress(info.ID)
-	toMove := fmt.Sprintf("%s, %s to move", plural.Of(left.ReplicasLeft, "replica"), humanize.IBytes(left.BytesLeft))
-	change := func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_DRAINING) }
-	if dryRun {
-		return []string{fmt.Sprintf("store %v will be drained: %s; it will get no new replicas", info.ID, toMove)}, change, nil
+	if !dryRun {
+		notes = append(notes, fmt.Sprintf("`miructl op watch` shows the progress; `miructl store undrain %s` cancels the drain", strings.Join(words, " ")))
 	}
-	notes := []string{
-		fmt.Sprintf("store %v is draining: %s; it gets no new replicas", info.ID, toMove),
-		fmt.Sprintf("`miructl op watch` shows the progress; `miructl store undrain %v` cancels the drain", info.ID),
-	}
-	return notes, change, nil
+	return notes, func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_DRAINING) }, nil
 }
 
-func undrain(info *cluster.StoreInfo, dryRun bool) ([]string, func(*metapb.Store) error) {
-	change := func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_UP) }
+func undrain(ids []ident.StoreID, dryRun bool) (notes []string, change func(*metapb.Store) error) {
+	format := "store %v is no longer draining; it gets its share again"
 	if dryRun {
-		return []string{fmt.Sprintf("store %v will stop draining, and get its share again", info.ID)}, change
+		format = "store %v will stop draining, and get its share again"
 	}
-	return []string{fmt.Sprintf("store %v is no longer draining; it gets its share again", info.ID)}, change
+	for _, id := range ids {
+		notes = append(notes, fmt.Sprintf(format, id))
+	}
+	return notes, func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_UP) }
 }
 
 // setState changes the state in a store's etcd record. It refuses if the store was removed. The caller cannot rule

@@ -51,11 +51,11 @@ func TestAStoreThatAShardMayNeedIsNotRemoved(t *testing.T) {
 func TestARemovedStoreStaysRemoved(t *testing.T) {
 	c := &coordinator{placing: newPlacing()}
 	c.placing.survey = cluster.NewSurvey(cluster.Survey{Settled: true, Stores: []cluster.StoreInfo{{ID: 1}}})
-	_, drain, err := c.drain(c.placing.survey.Store(1), false)
+	_, drain, err := c.drain([]ident.StoreID{1}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, undrain := undrain(c.placing.survey.Store(1), false)
+	_, undrain := undrain([]ident.StoreID{1}, false)
 	for name, change := range map[string]func(*metapb.Store) error{"drained": drain, "drained no more": undrain} {
 		s := &metapb.Store{Id: 1, State: metapb.StoreState_STORE_STATE_REMOVED}
 		if err := change(s); err == nil || s.State != metapb.StoreState_STORE_STATE_REMOVED {

@@ -29,7 +29,7 @@
 //	what routers receive; what they report             watch.go, access_feed.go; routers.go
 //	which routers are refused routes or users          routers_refused.go
 //	`miructl store`; `shard`; `op`; `scheduler`        admin_store.go; admin_shard.go; admin_operation.go; admin.go
-//	a drain's estimate; the unit of the weights        drains.go; weights.go
+//	a drain's estimate; the weights of stores          drains.go; weights.go
 //	how a call outlasts a change of the leader         admin_takeover.go, client/takeover.go
 //	what those commands print                          tools/miructl/cli
 //	who may make a call; users and roles               authorize.go; access.go

@@ -28,8 +28,10 @@ type drainStart struct {
 
 // stuckStore records why a store cannot become empty, and since when.
 type stuckStore struct {
+	schedule.Stuck
+	since time.Time
+	// obstacle is the reason that users see. It is empty while the cause may still pass.
 	obstacle string
-	since    time.Time
 }
 
 // noteDrains updates the starting points of the drains' estimates. The caller has just started the due operations.
@@ -65,6 +67,9 @@ func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 			d.Empty = d.Empty && host != store
 		}
 	}
+	if info := c.placing.survey.Store(store); d.Empty && c.placing.survey.Settled {
+		d.Stopped = info.Absent || !info.Connected()
+	}
 	// Fewer bytes alone are no progress, because shards also shrink in compactions.
 	if start := c.placing.drains.moving[store]; d.Obstacle == "" && d.ReplicasLeft < start.replicas && d.BytesLeft < start.bytes {
 		rate := float64(start.bytes-d.BytesLeft) / max(1, c.placing.survey.At.Sub(start.at).Seconds())
@@ -89,10 +94,15 @@ func (c *coordinator) reviewDrains(now time.Time) []health.Issue {
 	stuck := map[ident.StoreID]stuckStore{}
 	for _, s := range schedule.FindStuck(c.input()) {
 		since := now
-		if was, known := c.placing.drains.stuck[s.Store]; known {
+		// In a long drain some shard is nearly always in a passing state, so only the time of one shard counts.
+		if was, known := c.placing.drains.stuck[s.Store]; known && was.Passing == s.Passing && (!s.Passing || was.Shard == s.Shard) {
 			since = was.since
 		}
-		stuck[s.Store] = stuckStore{obstacle: s.Obstacle(), since: since}
+		if s.Passing && now.Sub(since) < passingStuckAfter {
+			stuck[s.Store] = stuckStore{Stuck: s, since: since}
+			continue
+		}
+		stuck[s.Store] = stuckStore{Stuck: s, since: since, obstacle: s.Obstacle()}
 		issue := s.Issue()
 		if s.Draining && now.Sub(since) < drainStuckAfter {
 			issue.Todo = ""
@@ -101,12 +111,14 @@ func (c *coordinator) reviewDrains(now time.Time) []health.Issue {
 	}
 	c.placing.drains.stuck = stuck
 	for _, d := range c.drained() {
-		if d.Empty {
-			issues = append(issues, health.Issue{
-				What: fmt.Sprintf("store %d is drained and empty", d.Store),
-				Todo: fmt.Sprintf("switch it off, then `miructl store remove %d`", d.Store),
-			})
+		if !d.Empty {
+			continue
 		}
+		todo := fmt.Sprintf("switch it off, then `miructl store remove %d`", d.Store)
+		if d.Stopped {
+			todo = fmt.Sprintf("it has stopped, so run `miructl store remove %d`", d.Store)
+		}
+		issues = append(issues, health.Issue{What: fmt.Sprintf("store %d is drained and empty", d.Store), Todo: todo})
 	}
 	return issues
 }

@@ -100,3 +100,22 @@ func TestHealthAsksForActionOnceADrainHasBeenStuckForAWhile(t *testing.T) {
 		}
 	}
 }
+
+func TestAPassingStateIsReportedOnlyIfItLastsAtOneShard(t *testing.T) {
+	c := drainingOneOfFour()
+	shards, now := c.placing.survey.Shards, c.placing.survey.At
+	for i := range shards {
+		shards[i].Joint = true
+		for range 2 {
+			if issues, d := c.reviewDrains(now), c.drainProgress(1); len(issues) > 0 || d.Obstacle != "" {
+				t.Fatalf("shard %d: %v, %v", i+1, issues, d)
+			}
+			now = now.Add(passingStuckAfter / 2)
+		}
+		shards[i].Joint = false
+	}
+	shards[2].Joint = true
+	if issues := c.reviewDrains(now); len(issues) != 1 || !strings.Contains(issues[0].What, "joint") || issues[0].Todo == "" {
+		t.Errorf("when it has lasted: %v", issues)
+	}
+}

@@ -24,6 +24,11 @@ const (
 	// drainStuckAfter is how long a drain must have been unable to end before cluster health asks for action. It outlasts
 	// an election, and the removal of a former replica from a target.
 	drainStuckAfter = 10 * time.Second
+	// passingStuckAfter is how long a state that usually passes must hold up a drain at the same shard before it is
+	// reported. It outlasts the minute for which a store that has reconnected gets no replicas.
+	passingStuckAfter = 90 * time.Second
+	// maxLeaderWeightLife is the longest time for which a weight for leaders can be set, unless it has no end.
+	maxLeaderWeightLife = 366 * 24 * time.Hour
 	// maxWeight is the highest weight that an administrator may set, unless the store's disk has a higher one.
 	maxWeight = 100
 )

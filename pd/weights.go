@@ -8,6 +8,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -58,6 +59,43 @@ func (c *coordinator) weigh(info *cluster.StoreInfo, weight float64) ([]string, 
 func resetWeight(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error) {
 	return []string{fmt.Sprintf("the weight of store %v follows the size of its disk", info.ID)}, func(s *metapb.Store) error {
 		s.Weight = nil
+		return nil
+	}
+}
+
+// weighLeaders sets a store's weight for leaders, for so many milliseconds or without an end.
+func (c *coordinator) weighLeaders(info *cluster.StoreInfo, weight float64, forMs uint64) ([]string, func(*metapb.Store) error, error) {
+	var present level.Level
+	c.withView(func(v *cluster.View) { present = v.Level() })
+	switch {
+	case info.State == metapb.StoreState_STORE_STATE_REMOVED:
+		return nil, nil, meta.Refuse("store %v was removed", info.ID)
+	case !(weight >= 0 && weight <= maxWeight):
+		return nil, nil, meta.Refuse("weight %v for leaders: choose 0 (keeps them off the store) to %v", weight, maxWeight)
+	case weight > 0 && info.Weight == 0:
+		return nil, nil, meta.Refuse("store %v has the weight 0, so it gets no leaders: first run `miructl store weight %v auto`", info.ID, info.ID)
+	case forMs > uint64(maxLeaderWeightLife.Milliseconds()):
+		return nil, nil, meta.Refuse("a weight for leaders lasts for at most a year: choose less, or set it without an end")
+	case present < level.LeaderWeights:
+		return nil, nil, meta.Refuse("a weight for leaders needs feature level %d, and the cluster is at %d: finish the upgrade first",
+			level.LeaderWeights, present)
+	}
+	life, untilMs := time.Duration(forMs)*time.Millisecond, int64(0)
+	statement := fmt.Sprintf("store %v gets the weight %v for leaders", info.ID, weight)
+	if life > 0 {
+		statement += " for " + life.String()
+		untilMs = c.placing.survey.At.Add(life).UnixMilli()
+	}
+	statement += fmt.Sprintf(", and keeps its replicas; `miructl store weight %v --leaders auto` ends that", info.ID)
+	return []string{statement}, func(s *metapb.Store) error {
+		s.LeaderWeight, s.LeaderWeightUntilMs = &weight, untilMs
+		return nil
+	}, nil
+}
+
+func resetLeaderWeight(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error) {
+	return []string{fmt.Sprintf("store %v gets its usual share of the leaders", info.ID)}, func(s *metapb.Store) error {
+		s.LeaderWeight, s.LeaderWeightUntilMs = nil, 0
 		return nil
 	}
 }

@@ -58,6 +58,7 @@ type Drain struct {
 	LeftMs       uint64 `json:"left_ms"`
 	Empty        bool   `json:"empty"`
 	Obstacle     string `json:"obstacle,omitempty"`
+	Stopped      bool   `json:"stopped,omitempty"`
 }
 
 // OperationsOf converts the placement driver's list of operations to the form that is displayed.
@@ -101,7 +102,7 @@ func adminRequestOf(w *pdpb.AdminRequest) AdminRequest {
 
 // DrainOf converts the progress of emptying a store to the form that is displayed.
 func DrainOf(d *pdpb.Drain) Drain {
-	return Drain{d.Store, d.ReplicasLeft, d.BytesLeft, d.LeftMs, d.Empty, d.Obstacle}
+	return Drain{d.Store, d.ReplicasLeft, d.BytesLeft, d.LeftMs, d.Empty, d.Obstacle, d.Stopped}
 }
 
 // Clock converts Unix milliseconds to a timestamp in RFC 3339 format. It returns "" if ms is zero.

@@ -27,6 +27,11 @@ type Store struct {
 	LogBytes        uint64            `json:"log_bytes"`
 	LogLimitBytes   uint64            `json:"log_limit_bytes"`
 	LogState        string            `json:"log_state"`
+	// LeaderWeight is nil unless an administrator has set it. LeaderWeightLeftMs is zero if it has no end.
+	LeaderWeight       *float64 `json:"leader_weight,omitempty"`
+	LeaderWeightLeftMs uint64   `json:"leader_weight_left_ms,omitempty"`
+	// Drained says that the store is drained and empty, whether or not it runs.
+	Drained bool `json:"drained,omitempty"`
 	// Process is nil for a store that has not reported to this placement driver.
 	Process *Process `json:"process,omitempty"`
 }
@@ -60,6 +65,10 @@ func StoreOf(s *pdpb.StoreStatus) Store {
 		LogLimitBytes:   s.GetStats().GetLogLimitBytes(),
 		LogState:        s.GetStats().GetLogState(),
 		Process:         processOf(s.GetStats().GetProcess()),
+
+		LeaderWeight:       s.LeaderWeight,
+		LeaderWeightLeftMs: s.LeaderWeightLeftMs,
+		Drained:            s.Drained,
 	}
 }
 

@@ -135,13 +135,18 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 	var all []*pdpb.StoreStatus
 	var infos []StoreInfo
 	for _, s := range v.sortedStores() {
-		infos = append(infos, v.storeInfo(s, now))
+		info := v.storeInfo(s, now)
+		infos = append(infos, info)
 		status := &pdpb.StoreStatus{
 			Store:           v.shown(s, now),
 			Stats:           s.stats,
-			Replicas:        s.replicaCount(),
+			Replicas:        v.replicaCount(s, now),
 			Leaders:         v.leaderships(s, now),
 			LastReportMsAgo: uint64(v.silence(s, now).Milliseconds()),
+			Drained:         info.Draining && len(s.hosts) == 0,
+		}
+		if w := info.LeaderWeight; w != nil {
+			status.LeaderWeight, status.LeaderWeightLeftMs = &w.Weight, uint64((w.Left + time.Millisecond - 1).Milliseconds())
 		}
 		if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
 			status.Stats = nil
@@ -156,11 +161,11 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 	return all
 }
 
-// replicaCount returns the number of replicas that a store has reported. If the store has not reported to this
-// driver, the result is the number of shards that etcd assigns to it. This keeps a store that is down from looking
-// empty after a driver failover.
-func (s *store) replicaCount() uint32 {
-	if s.hasFullReport {
+// replicaCount returns the number of replicas that a store reports. For a store that does not report, the result is the
+// number of shards that etcd assigns to it. So it neither looks empty after a driver failover, nor seems to keep the
+// replicas that have been rebuilt elsewhere.
+func (v *View) replicaCount(s *store, now time.Time) uint32 {
+	if s.hasFullReport && !s.absent && v.connected(s, now) {
 		return uint32(len(s.replicas))
 	}
 	return uint32(len(s.hosts))

@@ -49,6 +49,8 @@ type StoreInfo struct {
 	// [WeightScale.Weigh] gives the store's shares of the replicas and leaders.
 	Weight    float64
 	HasWeight bool
+	// LeaderWeight is the weight for leaders that an administrator has set, or nil if none is in effect.
+	LeaderWeight *LeaderWeight
 
 	// CapacityBytes is zero if the size of the disk is unknown. With less than TightBytes available, the store is
 	// close to refusing writes.

@@ -36,15 +36,21 @@ func (v *View) Survey(now time.Time) *Survey {
 	return NewSurvey(survey)
 }
 
-// SurveyIf returns the Survey that the cluster would have after a change of a registered store's record.
-func (v *View) SurveyIf(id ident.StoreID, change func(*metapb.Store) error, now time.Time) (*Survey, error) {
-	s := v.stores[id]
-	actual, supposed := s.record, proto.CloneOf(s.record)
-	if err := change(supposed); err != nil {
-		return nil, err
+// SurveyIf returns the Survey that the cluster would have after a change of the records of registered stores.
+func (v *View) SurveyIf(ids []ident.StoreID, change func(*metapb.Store) error, now time.Time) (*Survey, error) {
+	actual := map[*store]*metapb.Store{}
+	defer func() {
+		for s, record := range actual {
+			s.record = record
+		}
+	}()
+	for _, id := range ids {
+		s := v.stores[id]
+		actual[s], s.record = s.record, proto.CloneOf(s.record)
+		if err := change(s.record); err != nil {
+			return nil, err
+		}
 	}
-	s.record = supposed
-	defer func() { s.record = actual }()
 	return v.Survey(now), nil
 }
 
@@ -76,6 +82,7 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		Labels:         location.OfStore(s.record),
 		Kernel:         s.stats.GetKernel(),
 		Weight:         1,
+		LeaderWeight:   v.leaderWeightOf(s, now),
 		CapacityBytes:  s.stats.GetCapacityBytes(),
 		AvailableBytes: s.stats.GetAvailableBytes(),
 		TightBytes:     diskspace.ReserveOf(diskspace.Space{CapacityBytes: s.stats.GetCapacityBytes()}).Tight(),

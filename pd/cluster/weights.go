@@ -3,6 +3,7 @@ package cluster
 import (
 	"math"
 	"slices"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -20,6 +21,43 @@ type WeightScale struct {
 
 // Weights are a store's relative shares of the replicas and of the leaders.
 type Weights struct{ Replicas, Leaders float64 }
+
+// LeaderWeight is a share of the leaders that an administrator has set. It replaces the share that follows from the
+// store's weight, and moves no replica.
+type LeaderWeight struct {
+	Weight float64
+	// Left is how much longer it lasts, or zero if it has no end.
+	Left time.Duration
+}
+
+// leaderWeightOf returns the store's weight for leaders, or nil if it has none. One that has ended stays in the record,
+// so its end needs no write to etcd.
+func (v *View) leaderWeightOf(s *store, now time.Time) *LeaderWeight {
+	if s.record.LeaderWeight == nil || s.wasRemoved() {
+		return nil
+	}
+	if s.record.LeaderWeightUntilMs == 0 {
+		return &LeaderWeight{Weight: *s.record.LeaderWeight}
+	}
+	if left := v.dates.Until(s.record.LeaderWeightUntilMs, now); left > 0 {
+		return &LeaderWeight{Weight: *s.record.LeaderWeight, Left: left}
+	}
+	return nil
+}
+
+// Lasts returns a phrase such as "for another 59m30s".
+func (w LeaderWeight) Lasts() string {
+	if w.Left == 0 {
+		return "until it is reset"
+	}
+	return "for another " + w.Left.Round(time.Second).String()
+}
+
+// KeptFromLeading reports whether an administrator has set the store's weight for leaders to 0. Only the schedulers
+// know that. The store still campaigns, so no shard is ever without a leader for its sake.
+func (s *StoreInfo) KeptFromLeading() bool {
+	return s.LeaderWeight != nil && s.LeaderWeight.Weight == 0
+}
 
 // SetWeightScale applies the scale from etcd, which is zero if there is none.
 func (v *View) SetWeightScale(scale WeightScale) { v.weightScale = scale }
@@ -65,6 +103,9 @@ func (scale WeightScale) Weigh(stores []StoreInfo) []Weights {
 		default:
 			nearest := min(max(s.Weight, min(1, disk)), max(1, disk))
 			all[i] = Weights{s.Weight, s.Weight / nearest}
+		}
+		if s.LeaderWeight != nil && s.Weight > 0 {
+			all[i].Leaders = s.LeaderWeight.Weight
 		}
 	}
 	return all

@@ -27,6 +27,8 @@ func (c *check) findStores() (all []Issue) {
 		case s.Joined && !s.Reported:
 			all = append(all, c.findStarting(s)...)
 		case s.Awaited:
+		case s.Record.State == metapb.StoreState_STORE_STATE_DRAINING && s.Shards == 0:
+			// Nothing depends on the store any more, and the issue of its drain says to remove it.
 		case s.HungUp || s.Silence > reportAfter:
 			all = append(all, missingIssue(s))
 		default:

@@ -59,30 +59,60 @@ func (t *Term) WriteSchedulerConfig(ctx context.Context, read SchedulerConfig, n
 	return SchedulerConfig{next, revision}, nil
 }
 
-// ChangeStore applies the callback to the record of a registered store, and writes the result. After a conflict it
-// reads the record again, and repeats the callback.
-func (t *Term) ChangeStore(ctx context.Context, id ident.StoreID, change func(*metapb.Store) error) (Store, error) {
+// MaxChangedStores is how many stores one call of [Term.ChangeStores] may name.
+const MaxChangedStores = chunk
+
+// ChangeStores applies the callback to the records of registered stores, which must differ, and writes all results or
+// none. After a conflict it reads the records again, and repeats the callback.
+func (t *Term) ChangeStores(ctx context.Context, ids []ident.StoreID, change func(*metapb.Store) error) ([]Store, error) {
 	for range maxAttempts {
+		stores, err := t.tryToChangeStores(ctx, ids, change)
+		if !errors.Is(err, ErrConflict) {
+			return stores, err
+		}
+	}
+	return nil, fmt.Errorf("change the stores %v: %w, %d times in a row", ids, ErrConflict, maxAttempts)
+}
+
+func (t *Term) tryToChangeStores(ctx context.Context, ids []ident.StoreID, change func(*metapb.Store) error) ([]Store, error) {
+	var same, changed []Store
+	var conditions []clientv3.Cmp
+	var writes []clientv3.Op
+	for _, id := range ids {
 		old, err := t.readStore(ctx, id)
 		switch {
 		case err != nil:
-			return Store{}, err
+			return nil, err
 		case old == nil:
-			return Store{}, refuse("store %v is not registered", id)
+			return nil, refuse("store %v is not registered", id)
 		}
 		next := proto.CloneOf(old.Store)
 		if err := change(next); err != nil {
-			return Store{}, err
+			return nil, err
 		}
 		if proto.Equal(next, old.Store) {
-			return *old, nil
+			same = append(same, *old)
+			continue
 		}
-		changed, err := t.writeStore(ctx, next, []clientv3.Cmp{unchanged(storeKey(id), old.Revision)}, nil)
-		if !errors.Is(err, ErrConflict) {
-			return changed, err
+		record, err := encode(next)
+		if err != nil {
+			return nil, err
 		}
+		changed = append(changed, Store{Store: next})
+		conditions = append(conditions, unchanged(storeKey(id), old.Revision))
+		writes = append(writes, clientv3.OpPut(storeKey(id), record))
 	}
-	return Store{}, fmt.Errorf("change store %v: %w, %d times in a row", id, ErrConflict, maxAttempts)
+	if len(changed) == 0 {
+		return same, nil
+	}
+	revision, err := t.commit(ctx, conditions, writes)
+	if err != nil {
+		return nil, err
+	}
+	for i := range changed {
+		changed[i].Revision = revision
+	}
+	return append(same, changed...), nil
 }
 
 // ReserveOperations reserves operation numbers that are unique across terms. The caller may use the numbers from

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// inherit checks whether the new store s takes the place of an earlier store (R48, R75). If so, s gets the weight and
+// inherit checks whether the new store s takes the place of an earlier store (R48, R75). If so, s gets the weights and
 // labels that an administrator gave the earlier store.
 func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.StoreID) error {
 	former, err := t.predecessor(ctx, s.Addr, replaced)
@@ -17,6 +17,7 @@ func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.Stor
 		return err
 	}
 	s.Weight = former.Weight
+	s.LeaderWeight, s.LeaderWeightUntilMs = former.LeaderWeight, former.LeaderWeightUntilMs
 	s.GivenLabels = former.GivenLabels
 	// Set s.Line to the first store in the series of replacements. For example, if store 7 replaces 4, and 9 replaces
 	// 7, then 7 and 9 have Line 4.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/placement"
@@ -48,6 +49,9 @@ func New(survey *cluster.Survey, sh *cluster.ShardInfo, to Layout, by, why strin
 		return nil, fmt.Errorf("shard %v: %s", sh.ID, sh.Blocked)
 	}
 	from := Of(sh)
+	if to.Leader == 0 && !to.Has(from.Leader) {
+		to.Leader = willingLeader(survey, sh, to)
+	}
 	steps, err := Plan(from, to, func(on ident.StoreID) bool {
 		if peer := sh.Peer(on); peer != nil {
 			return peer.Live
@@ -62,6 +66,26 @@ func New(survey *cluster.Survey, sh *cluster.ShardInfo, to Layout, by, why strin
 		Shard: sh.ID, Generation: sh.Generation, By: by, Why: why,
 		From: from, To: to, Steps: steps, Bytes: sh.Bytes,
 	}, nil
+}
+
+// willingLeader chooses who follows a leader that leaves, if one of the voters that stay is to be kept from leading.
+// Otherwise it returns zero, which leaves the choice to [Plan].
+func willingLeader(survey *cluster.Survey, sh *cluster.ShardInfo, to Layout) ident.StoreID {
+	var willing ident.StoreID
+	matters := false
+	for _, id := range to.Voters {
+		switch store, p := survey.Store(id), sh.Peer(id); {
+		case store == nil || p == nil || !p.Votes():
+		case store.KeptFromLeading():
+			matters = true
+		case p.CaughtUp && !store.Conditions.Blocks(fitness.LeadUrgently):
+			willing = id
+		}
+	}
+	if !matters {
+		return 0
+	}
+	return willing
 }
 
 // SendFrom makes the operation begin with a leader transfer to the given voter, which then sends the snapshots. The

@@ -52,6 +52,8 @@ type Question struct {
 	// Urgent is set if the change restores redundancy, or an administrator waits for it. Changes that are not urgent
 	// may use only half of each limit on concurrent snapshots and leader transfers.
 	Urgent bool
+	// LastResort admits a leader on a store whose weight for leaders is 0.
+	LastResort bool
 	// First is the index, modulo their number, from which stores are tried. It decides only among equally good ones.
 	First int
 }
@@ -148,6 +150,21 @@ func (pc *PlanContext) Leader(q *Question, candidates []ident.StoreID) (ident.St
 		return 0, false
 	}
 	return pc.Stores[best].ID, true
+}
+
+// Rescuer is like [PlanContext.Leader] for a shard whose leader is unfit. If only stores whose weight for leaders is 0
+// are fit, it chooses one of those, because that weight must not cost availability.
+func (pc *PlanContext) Rescuer(sh *cluster.ShardInfo, candidates []ident.StoreID) (ident.StoreID, bool) {
+	q := &Question{Shard: sh, Urgent: true}
+	if id, ok := pc.Leader(q, candidates); ok {
+		return id, true
+	}
+	id, ok := pc.Leader(&Question{Shard: sh, Urgent: true, LastResort: true}, candidates)
+	onlyBusy := func(v Verdict) bool { return v.Filter == transfersFilter.name }
+	if !ok || slices.ContainsFunc(pc.LeaderVerdicts(q), onlyBusy) {
+		return 0, false
+	}
+	return id, true
 }
 
 // LeaderShare returns the number of shards that the store at the given index leads, divided by its weight for

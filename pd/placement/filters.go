@@ -43,7 +43,7 @@ func (f filter) explain(pc *PlanContext, q *Question, at int) string { return f.
 var hosting = []check{stateFilter, holdsFilter, linkFilter, fitToHost, reachFilter, weightFilter, replicasFilter, diskFilter, incomingFilter, isolationFilter}
 
 // leading lists the filters that a store must pass to be given a leadership.
-var leading = []check{stateFilter, linkFilter, voterFilter, fitToLead, reachFilter, lowDiskFilter, weightFilter, transfersFilter}
+var leading = []check{stateFilter, linkFilter, voterFilter, fitToLead, reachFilter, lowDiskFilter, weightFilter, leaderWeightFilter, transfersFilter}
 
 var stateFilter = filter{
 	"state",
@@ -181,6 +181,17 @@ var weightFilter = filter{
 	"weight",
 	func(pc *PlanContext, _ *Question, at int) bool { return pc.Stores[at].Weight <= 0 },
 	func(*PlanContext, *Question, int) string { return "its weight is 0" },
+}
+
+var leaderWeightFilter = filter{
+	"weight",
+	func(pc *PlanContext, q *Question, at int) bool {
+		return pc.Stores[at].KeptFromLeading() && !q.LastResort
+	},
+	func(pc *PlanContext, _ *Question, at int) string {
+		store := &pc.Stores[at]
+		return fmt.Sprintf("its weight for leaders is 0 %s (miructl store weight %v --leaders auto)", store.LeaderWeight.Lasts(), store.ID)
+	},
 }
 
 var replicasFilter = filter{

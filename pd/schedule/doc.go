@@ -18,11 +18,14 @@
 //	when the child of a split moves                balance_children.go
 //	balancing of replicas; leaders; traffic        balance.go; leaders.go; hot.go
 //	which replicas leave a full disk               balance_full.go
+//	how balancing waits for a deletion             balance_shrinkage.go
 //	when a leader follows its traffic              locality.go, locality_history.go
 //	how much traffic a store may attract           locality_headroom.go
 //	how near a router is to a store                pd/placement/locality.go
 //	drains; moves that an administrator asked for  drain.go; admin.go
 //	stuck requests; the preview of a store change  stuck.go; preview.go
+//	which states of a shard count as passing       stuck_passing.go
+//	the warning that a change will be undone       undo.go
 //	when a shard splits; on which stores           split.go; pd/placement/split.go
 //	the split point; the steps of a split          split_cut.go, split_namespaces.go; pd/cluster/split.go
 //	the forecast of a rebalance; a health issue    forecast.go; issues.go, issues_namespaces.go

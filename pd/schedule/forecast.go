@@ -76,7 +76,7 @@ func carryOut(survey *cluster.Survey, op *operation.Operation) {
 	}
 	sh.Peers = peers
 	sh.Hosts = hosts
-	sh.Waiting, sh.Departed = nil, nil
+	sh.Waiting, sh.Departed, sh.Joint = nil, nil, false
 	if transferee := op.Transferee(sh); transferee != 0 {
 		sh.Leader = sh.Peer(transferee).ID
 	} else if sh.Peer(sh.Leader.Store()) == nil {

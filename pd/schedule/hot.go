@@ -52,7 +52,7 @@ func (ps *pass) meanHeat() float64 {
 	sum, stores := 0.0, 0
 	for at := range ps.Stores {
 		sum += ps.Accounts[at].Heat
-		if ps.Stores[at].Connected() {
+		if ps.Stores[at].Connected() && !ps.Stores[at].KeptFromLeading() {
 			stores++
 		}
 	}
@@ -128,7 +128,7 @@ func (ps *pass) coolest(sh *cluster.ShardInfo, from int, limit float64) int {
 	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, ps.Stores[from].ID, buffer[:0])}
 	best := -1
 	for at := range ps.Stores {
-		if best >= 0 && ps.Accounts[at].Heat >= ps.Accounts[best].Heat {
+		if ps.Stores[at].KeptFromLeading() || (best >= 0 && ps.Accounts[at].Heat >= ps.Accounts[best].Heat) {
 			continue
 		}
 		if ps.Accounts[at].Heat+sh.Heat() <= limit && ps.cools(sh, from, at) && ps.Admits(q, at) && ps.Proximity(at, q.Staying) <= ps.Proximity(from, q.Staying) {

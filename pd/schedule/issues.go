@@ -10,6 +10,8 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/placement"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // Issues returns the placement issues that require action, and notices about splits.
@@ -19,7 +21,8 @@ func Issues(in Input) []health.Issue {
 	}
 	ps := open(in)
 	return slices.Concat(ps.findUnplaceable(), ps.findFewVoters(), findUnisolated(in), ps.findFull(), ps.findUnreached(), ps.findUnsplit(),
-		ps.findLargeNamespaces(), ps.findHotNamespaces(), ps.findSharedNamespaces(), ps.findIsolationCosts())
+		ps.findLargeNamespaces(), ps.findHotNamespaces(), ps.findSharedNamespaces(), ps.findIsolationCosts(), ps.findManyShards(),
+		ps.findLeaderWeights())
 }
 
 // findUnplaceable reports the shards that need another replica, but have no suitable store for it.
@@ -137,4 +140,33 @@ func (ps *pass) findUnreached() []health.Issue {
 		}
 	}
 	return issues
+}
+
+// findManyShards reports the cost of more shards than automatic splits would have made for these stores. It counts the
+// stores that will remain, including those that are down, so an outage causes no such notice.
+func (ps *pass) findManyShards() []health.Issue {
+	stores, shards := 0, 0
+	for at := range ps.Stores {
+		if s := &ps.Stores[at]; s.State != metapb.StoreState_STORE_STATE_REMOVED && !s.Draining && s.Weight > 0 {
+			stores++
+		}
+	}
+	for i := range ps.Shards {
+		if !ps.FromIsolation(&ps.Shards[i]) {
+			shards++
+		}
+	}
+	replicas, most := shards*ps.Rules.Wanted(stores), ps.Rules.SplitMaxReplicas
+	if stores == 0 || replicas/stores <= most || shards <= ShardsPerStore*stores {
+		return nil
+	}
+	what := fmt.Sprintf("%d shards are many for %s, where %d would do: each request costs more CPU, because batches are smaller",
+		shards, plural.Of(stores, "store"), ShardsPerStore*stores)
+	if !ps.Rules.SplitAutoOff {
+		what += fmt.Sprintf("; automatic splits stop, because a store has %d replicas on average and split.max-replicas is %d", replicas/stores, most)
+	}
+	return []health.Issue{{
+		Kind: pdpb.NoticeManyShards, Notice: true, What: what,
+		Todo: fmt.Sprintf("shards never merge, so use at least %d stores, or accept the cost with `miructl config set split.max-replicas N`", replicas/most+1),
+	}}
 }

@@ -1,24 +1,28 @@
 package schedule
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/operation"
 	"github.com/miruvor/miruvor/pd/placement"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 const leadersScheduler = "leaders"
 
-// planLeaders first moves leaders off stores that are unfit to lead. It then evens out the stores' numbers of
-// leaders, in proportion to their configured weights. The receiving store never ends up with more leaders per unit of
-// weight than the giving store, so leaders do not move back and forth. The size of a disk does not count here, because
-// leading costs CPU and no space.
+// planLeaders first moves leaders off stores that are unfit to lead, or are kept from it. It then evens out the
+// stores' numbers of leaders, in proportion to their configured weights. The receiving store never ends up with more
+// leaders per unit of weight than the giving store, so leaders do not move back and forth. The size of a disk does not
+// count here, because leading costs CPU and no space.
 func planLeaders(ps *pass) {
 	ps.freeUnfit()
+	ps.freeKeptFromLeading()
 	if ps.Origins.Awaited {
 		// Do not even out the leaders until the routers have reported their traffic. Otherwise this could move
 		// leaders that were deliberately placed near their routers.
@@ -97,13 +101,55 @@ func (ps *pass) free(i int, why string) {
 	if sh.Blocked != "" || sh.Joint || ps.busy[i] {
 		return
 	}
-	q := &placement.Question{Shard: sh, Urgent: true}
 	from := sh.Leader.Store()
-	transferee, ok := ps.Leader(q, otherVoters(sh, from, nil))
+	transferee, ok := ps.Rescuer(sh, otherVoters(sh, from, nil))
 	if !ok {
 		return
 	}
 	ps.add(i, operation.Of(sh).LedBy(transferee), true, "store %v %s", from, why)
+}
+
+// freeKeptFromLeading plans leader transfers away from the stores whose weight for leaders is 0, whatever that does to
+// the traffic. A leader stays unless another store is fully fit to lead.
+func (ps *pass) freeKeptFromLeading() {
+	for at := range ps.Stores {
+		store := &ps.Stores[at]
+		if !store.Connected() || !store.KeptFromLeading() {
+			continue
+		}
+		_, led := ps.shardsOf()
+		for _, i := range led[at] {
+			if ps.full(true) {
+				return
+			}
+			if !ps.idle(int(i)) {
+				continue
+			}
+			sh := &ps.Shards[i]
+			if to, ok := ps.Leader(&placement.Question{Shard: sh}, otherVoters(sh, store.ID, nil)); ok {
+				ps.add(int(i), operation.Of(sh).LedBy(to), true, "store %v has the weight 0 for leaders", store.ID)
+			}
+		}
+	}
+}
+
+// findLeaderWeights returns a notice for each weight for leaders, so that none is forgotten.
+func (ps *pass) findLeaderWeights() (all []health.Issue) {
+	for at := range ps.Stores {
+		store := &ps.Stores[at]
+		if store.LeaderWeight == nil {
+			continue
+		}
+		what := fmt.Sprintf("store %v has the weight %v for leaders %s", store.ID, store.LeaderWeight.Weight, store.LeaderWeight.Lasts())
+		if n := ps.Accounts[at].Leaders; n > 0 && store.KeptFromLeading() {
+			what += ", and still leads " + plural.Of(n, "shard")
+		}
+		all = append(all, health.Issue{
+			Kind: pdpb.NoticeLeaderWeight, Notice: true, Store: store.ID, What: what,
+			Todo: fmt.Sprintf("`miructl store weight %v --leaders auto` ends that", store.ID),
+		})
+	}
+	return all
 }
 
 // handover is one leader transfer.
@@ -214,6 +260,9 @@ func explainLeadersOf(ps *pass, at int) {
 		sum += ps.Accounts[i].Leaders
 	}
 	ps.say("it leads %d of %s, its weight for leaders is %.3g", ps.Accounts[at].Leaders, plural.Of(sum, "shard"), ps.LeaderWeight(at))
+	if w := ps.Stores[at].LeaderWeight; w != nil {
+		ps.say("an administrator has set that weight, and it lasts %s", w.Lasts())
+	}
 	if chain, _ := ps.chain(at); len(chain) > 0 {
 		var via []ident.StoreID
 		for _, h := range chain {

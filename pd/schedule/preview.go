@@ -13,7 +13,7 @@ import (
 )
 
 // Preview is the forecast for a command that changes a store. It leaves out the schedulers that follow the traffic, and
-// lets paused ones run, because pauses end.
+// lets paused ones run, because pauses end. For the same reason it begins with a [calm] cluster.
 type Preview struct {
 	// start is the cluster when the running operations have finished, and end when ops have too.
 	start, end Input
@@ -28,7 +28,7 @@ func NewPreview(in Input, running []*operation.Operation) Preview {
 	in.Paused = func(name string) bool {
 		return !slices.Contains([]string{"repair", drainScheduler, leadersScheduler, balanceScheduler}, name)
 	}
-	p := Preview{start: finish(in, running)}
+	p := Preview{start: calm(finish(in, running))}
 	p.ops, p.end, p.cut = forecast(p.start, 1+maxPreviewVisits/max(1, len(in.Survey.Shards)))
 	for _, op := range p.ops {
 		if isPaused != nil && isPaused(op.By) && !slices.Contains(p.paused, op.By) {
@@ -113,11 +113,25 @@ func (p Preview) Warnings() []string {
 		lines = append(lines, fmt.Sprintf("warning: the scheduler %s is paused, and its moves wait until it is resumed", name))
 	}
 	issues := slices.Concat(open(p.end).findUnplaceable(), findUnisolated(p.end))
-	for _, stuck := range FindStuck(p.end) {
+	for _, stuck := range tryToEmptyAll(p.end) {
 		issues = append(issues, stuck.Issue())
 	}
 	for _, issue := range issues {
 		lines = append(lines, "warning: "+issue.What)
+	}
+	for at, account := range Accounts(p.end) {
+		if store := &p.end.Survey.Stores[at]; store.KeptFromLeading() && account.Leaders > 0 && !p.cut {
+			lines = append(lines, fmt.Sprintf("warning: store %v goes on leading %s that no other store can lead at present",
+				store.ID, plural.Of(account.Leaders, "shard")))
+		}
+	}
+	return lines
+}
+
+// Costs says what it would cost that fewer stores have all the shards.
+func (p Preview) Costs() (lines []string) {
+	for _, issue := range open(p.end).findManyShards() {
+		lines = append(lines, "warning: "+issue.What, issue.Todo)
 	}
 	return lines
 }

@@ -25,10 +25,29 @@ type Stuck struct {
 	Shards int
 	Shard  ident.ShardID
 	Why    string
+	// Passing says that the only obstacles are states that usually pass by themselves, such as a joint configuration.
+	Passing bool
 }
 
 // FindStuck returns the stores that cannot become empty at present.
 func FindStuck(in Input) []Stuck {
+	all := tryToEmptyAll(in)
+	if len(all) == 0 {
+		return nil
+	}
+	lasting := tryToEmptyAll(calm(in))
+	for i := range all {
+		stuck := &all[i]
+		j := slices.IndexFunc(lasting, func(s Stuck) bool { return s.Store == stuck.Store })
+		stuck.Passing = j < 0
+		if j >= 0 {
+			stuck.Shard, stuck.Why = lasting[j].Shard, lasting[j].Why
+		}
+	}
+	return all
+}
+
+func tryToEmptyAll(in Input) []Stuck {
 	if !in.Survey.Settled || !slices.ContainsFunc(in.Survey.Stores, shouldEmpty) {
 		return nil
 	}
