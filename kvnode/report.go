@@ -91,6 +91,7 @@ func (r *reporter) report(full bool) *pdpb.StoreReport {
 	}
 	report := &pdpb.StoreReport{Stats: r.node.stats(), StoresVersion: r.stores, Copy: r.records.Saved()}
 	report.Stats.BrokenLinks = r.links.broken()
+	report.Stats.Namespaces = r.node.store.NamespaceWork()
 	report.Stats.Process = r.meter.usage(time.Now())
 	replicas := r.node.store.Report()
 	if replicas == nil {

@@ -10,8 +10,12 @@ type Units int64
 const (
 	// Request is the work of a get or put of a small key. Operators see work in multiples of it, as request units.
 	Request Units = 1 << 10
-	// Record is the work of visiting one more record, as a scan does.
-	Record Units = 96
+	// Key is the work of writing, deleting or looking up one more key in the same request.
+	Key Units = 256
+	// Record is the work of decoding one more record of a scan, and of adding it to the reply.
+	Record Units = 64
+	// Move is the work of one step of an iterator, which may pass a few deleted keys.
+	Move Units = 32
 	// Millisecond is roughly the work that one core does in a millisecond.
 	Millisecond Units = 64 << 10
 
@@ -21,6 +25,12 @@ const (
 
 // Bytes returns the work of copying n bytes of keys or values.
 func Bytes(n int) Units { return Units(n / bytesPerUnit) }
+
+// Glance returns the work of reading a value of n bytes in the engine, without copying it.
+func Glance(n int) Units { return Bytes(n) / 4 }
+
+// Served returns the work of a shard from its leader's report: its requests, and their work beyond one [Request] each.
+func Served(requests, extra uint64) Units { return Units(requests)*Request + Units(extra) }
 
 // Requests returns the work in request units.
 func (u Units) Requests() float64 { return float64(u) / float64(Request) }

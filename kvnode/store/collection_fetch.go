@@ -35,7 +35,7 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 		}
 		err = c.collect(ask, r.at)
 		fetched.Nodes = c.nodes
-		r.work += int64(c.readBytes)
+		r.countOp(c.readBytes)
 		return err
 	})
 	if err == nil && !r.reserveReply(nodeBytes(fetched.Nodes)) {

@@ -95,7 +95,7 @@ func (r *Request) runLong(get *kvpb.GetRequest, op *collection.Op, got *kvpb.Get
 		k.meter.key, k.meter.op = get.Key, get.Op
 		result, err := collection.RunLong(op, k.stored(nodesUntilDeadline{k}, r.at.leader), pool)
 		reply = result.Reply
-		r.work += int64(result.Work)
+		r.countOp(result.Work)
 		got.Reset()
 		if k.exists {
 			r.describe(&k.record, got)

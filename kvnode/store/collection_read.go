@@ -111,7 +111,7 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (wo
 	if err != nil {
 		return 0, err
 	}
-	r.work += int64(result.Work)
+	r.countOp(result.Work)
 	if result.Long {
 		return 0, kvpb.Error(write.ResultNotKept())
 	}

@@ -3,18 +3,65 @@ package store
 import (
 	"math"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// reportCost tells the router how many bytes the store has processed for a request, minus the request's own size. The
-// router counts these bytes against quotas, and uses them to share the stores' capacity fairly.
+// cost returns all the work that the request has caused so far, which is at least [work.Request]. The response may be nil.
+//
+// A write gets its count from the state machine. A read counts as it runs, so one that starts over pays for each attempt.
+func (r *Request) cost(response *kvpb.Response) work.Units {
+	return work.Units(r.requests())*work.Request + r.extraWork(response)
+}
+
+// requests is the number of small requests that the call stands for. A router may send many gets as one Fetch.
+func (r *Request) requests() int { return max(1, len(r.Call.GetFetch().GetKeys())) }
+
+// extraWork is the part of the cost that the number of requests does not show.
+func (r *Request) extraWork(response *kvpb.Response) work.Units {
+	extra := r.work + work.Bytes(int(max(0, r.bytes-r.partBytes-requestOverhead))+response.SizeVT())
+	if r.proposal != nil {
+		extra += r.proposal.Cost.Work
+	}
+	if len(response.GetFeedPage().GetChanges()) > 0 {
+		extra += work.Request // A page for a watch counts as no read, because most of them only wait.
+	}
+	return extra
+}
+
+// reportCost tells the router what the request has cost, and adds that to the store's sums.
 func (r *Request) reportCost(response *kvpb.Response) {
-	work := r.work
-	if p := r.proposal; p != nil {
-		work = int64(p.Cost.Work)
-		response.CreatedBytes = p.Cost.CreatedBytes
+	if r.proposal != nil {
+		response.CreatedBytes = r.proposal.Cost.CreatedBytes
 	}
-	if work -= r.bytes - r.partBytes; work >= leastReportedWork {
-		response.Work = uint32(min(work, math.MaxUint32))
+	if extra := r.extraWork(response); extra >= leastCountedWork {
+		response.Work = uint32(min(extra, math.MaxUint32))
+		r.store.meter.addRequest(r, extra)
 	}
+}
+
+// countOp counts the work that an op on a collection has reported.
+func (r *Request) countOp(units int) { r.work += work.Units(units) }
+
+// countValue counts a value that the engine has read, whether or not the reply will hold it.
+func (r *Request) countValue(value []byte) { r.work += work.Glance(len(value)) }
+
+// countRow counts a row that a page has decoded.
+func (r *Request) countRow(value []byte) { r.work += work.Record + work.Glance(len(value)) }
+
+// countMoves counts one report of an iterator's progress. The reports also show deleted keys, which yield no rows.
+func (r *Request) countMoves() { r.work += engine.MovesPerReport * work.Move }
+
+// countedView counts the records that a request looks up.
+type countedView struct {
+	engine.View
+
+	request *Request
+}
+
+func (v countedView) Get(key []byte) (value []byte, ok bool, err error) {
+	value, ok, err = v.View.Get(key)
+	v.request.work += work.Key + work.Bytes(len(value))
+	return value, ok, err
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -26,6 +27,7 @@ func (h *replicaHandle) checkCounters(ask *kvpb.CountersRequest) *kvpb.ErrorDeta
 
 // readCounters answers a request for the key and byte counts of namespaces. It runs on a reader.
 func (r *Request) readCounters() {
+	r.work += work.Units(len(r.Call.GetCounters().GetNamespaces())) * work.Move
 	counters, err := fsm.ReadCounters(r.read.View, r.Call.GetCounters())
 	if err == nil && !r.reserveReply(counters.SizeVT()) {
 		err = errReplyBudgetFull

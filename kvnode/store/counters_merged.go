@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -23,6 +24,7 @@ func (r *Request) serveMergedCounters(ask *kvpb.CountersRequest) {
 		if one.removals != nil {
 			got.Removals = append(got.Removals, one.removals)
 		}
+		r.work += work.Units(len(ask.Namespaces)) * work.Move
 		r.reader.Advance()
 	}
 	for i := range sum.totals {

@@ -93,7 +93,8 @@
 //	admitting a transaction in pieces               txn_pieces.go
 //	the memory in which it is applied               applier_join.go
 //	how long a cut pauses writes, or stays unused   config.go (CutPause, PinLifetime)
-//	a long op's pauses; the cost that is reported   applier_pause.go; cost.go
+//	a long op's pauses                              applier_pause.go
+//	a request's cost; its sums; the weights         cost.go; cost_meter.go; internal/work
 //	which responses wait for a sync                 response_sync.go, response_unsynced.go
 //	which wait for a majority; its reports          response_held.go, settling*.go; shard/synclag*.go
 //	a change of wal.sync                            durability.go

@@ -74,6 +74,7 @@ func (we *workerEviction) begin(h *replicaHandle, r *Request) {
 		return
 	}
 	nowMs := we.now()
+	r.worksFor = h
 	ask, step := r.Call.GetEvict(), &evictionStep{request: r, replica: h, nowMs: nowMs}
 	if ask.Target != nil && !we.store.EvictionFence.admits(ask.PolicyRevision) {
 		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard,
@@ -174,6 +175,7 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 	}
 	s.victims, err = s.sweep.Choose(s.table, func(from, to []byte, visit func(lru.Row) bool) error {
 		return m.VisitCache(ask.Prefix, from, to, func(k *fsm.CachedKey) bool {
+			s.request.countRow(k.Record.Value)
 			return visit(lru.Row{
 				Key: k.Key, Version: k.Record.Version, Bytes: k.Bytes, ReadBytes: len(k.Key) + len(k.Record.Value),
 				Evictable: !k.Locked && (k.Record.Expiry != 0 || !ask.OnlyExpiring) && !functionkey.Is(k.Key),
@@ -244,6 +246,7 @@ func (s *evictionStep) propose(w *worker) {
 func (s *evictionStep) respond() {
 	got, prefix := s.response, s.request.Call.GetEvict().Prefix
 	if s.proposal != nil {
+		s.request.work += s.proposal.Cost.Work
 		for i := range s.proposal.Outcome.Writes {
 			if s.proposal.Outcome.Writes[i].Applied {
 				got.Evicted++

@@ -94,6 +94,7 @@ type replicaHandle struct {
 	heldBytes atomic.Uint64
 	// served counts the admitted requests.
 	served served
+	work   replicaWork
 	// The worker writes these, and any goroutine may read them.
 	status atomic.Pointer[replicaStatus]
 	term   atomic.Uint64 // the replica's Raft term, published before any entry of that term is applied

@@ -169,7 +169,7 @@ func (w *worker) readPin(r *Request, owner, cut, index uint64) {
 	case d != nil:
 		r.refuse(d)
 	default:
-		r.pin = pin
+		r.pin, r.worksFor = pin, w.replicas[r.shard()]
 		r.addPinsToPage()
 		w.confirmed = append(w.confirmed, r)
 	}
@@ -209,7 +209,10 @@ func (r *Request) readPinPage() {
 		page = &kvpb.ScanPageResponse{}
 		page.Counters, err = fsm.ReadCounters(r.pin.FixedView(), &kvpb.CountersRequest{Namespaces: [][]byte{ask.CountedNamespace}})
 	default:
-		page, err = r.pin.ReadChanged(ask.ChangedAfter, func(bytes int) bool { return r.reserveReply(recordOverhead + bytes) })
+		page, err = r.pin.ReadChanged(ask.ChangedAfter, func(bytes int) bool {
+			r.countRow(nil)
+			return r.reserveReply(recordOverhead + bytes)
+		})
 	}
 	if errors.Is(err, errReplyBudgetFull) || errors.Is(err, fsm.ErrNoRoom) {
 		r.awaitReservation()

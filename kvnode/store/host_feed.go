@@ -68,5 +68,5 @@ func (r *Request) readFeedPage() {
 		}
 	}
 	defer r.read.View.Release()
-	r.page.Read(r.read.View, maxBytes)
+	r.page.Read(countedView{r.read.View, r}, maxBytes)
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/threshold"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/shard"
 )
 
@@ -98,11 +99,14 @@ const (
 	waitingShare = 4
 )
 
-// Limits on reporting a request's cost to the router (cost.go).
+// Limits on counting work (cost.go, cost_meter.go).
 const (
-	// leastReportedWork is the smallest cost, in bytes processed, that a response reports to the router. Routers do
-	// not count smaller costs against quotas, and omitting the figure keeps small responses short.
-	leastReportedWork = 64 << 10
+	// A request with less extra work than leastCountedWork is small. It writes no shared sum, and its response stays short.
+	leastCountedWork = work.Request
+	// The work of a namespace is averaged over about workAverageSeconds, as the placement driver does for shards. It is
+	// forgotten below leastReportedRate request units per second, which is what a single counted request adds.
+	workAverageSeconds = 10.0
+	leastReportedRate  = 1 / workAverageSeconds
 )
 
 // Limits on reading changes for watches (host_feed.go).
@@ -379,7 +383,7 @@ const (
 	// evictionTicks is the interval at which a worker drops the eviction state of namespaces that have had no Evict
 	// request for cacheLeaseMs.
 	evictionTicks = 200
-	// maxTrackedNamespaces limits how many namespaces get eviction statistics: the times of their keys' last use, and
+	// maxTrackedNamespaces limits how many namespaces get statistics: their work, the times of their keys' last use, and
 	// counts of evicted and expired keys. A cluster cannot have this many namespaces.
 	maxTrackedNamespaces = 4096
 )

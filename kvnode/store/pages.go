@@ -99,8 +99,9 @@ func (b *pageBuilder) endIfLate(at []byte) error {
 	return errPageLate
 }
 
-// isLate also tells the watchdog that the disk works.
+// isLate is called at each report of an iterator. It also counts that work, and tells the watchdog that the disk works.
 func (b *pageBuilder) isLate() bool {
+	b.request.countMoves()
 	b.request.reader.Advance()
 	now := b.request.store.config.Raft.Elapsed()
 	if b.untilMs == 0 {
@@ -171,6 +172,7 @@ func (b *pageBuilder) reserveRow(key, value []byte) bool {
 func (b *pageBuilder) add(key, value []byte, at readTime) error {
 	ask, page := b.ask, b.page
 	b.rows++
+	b.request.countRow(value)
 	page.Last = append(page.Last[:0], keys.UserKey(key)...)
 	record, err := keys.ParseRecord(value)
 	b.request.noteExpiry(page.Last, &record, at)

@@ -10,6 +10,9 @@ import (
 func (r *Request) readEtcdPage(from engine.FixedView, ask *kvpb.ScanPageRequest) (*kvpb.ScanPageResponse, error) {
 	b := r.newPageBuilder(ask)
 	page, err := fsm.EtcdPages{View: from, Limit: b.limit, MaxBytes: b.room, IsLate: b.isLate}.Read(ask)
+	for _, record := range page.GetRecords() {
+		r.countRow(record.Value)
+	}
 	if err == nil && !r.reserveReply(page.SizeVT()+len(page.Records)*recordOverhead) {
 		return nil, errReplyBudgetFull
 	}

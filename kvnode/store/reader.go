@@ -173,6 +173,7 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 	if !ok {
 		return &a.response
 	}
+	r.countValue(value)
 	record, err := keys.ParseRecord(value)
 	if err == nil {
 		err = r.answerGet(&record, nil, &a.get)

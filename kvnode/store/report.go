@@ -94,6 +94,7 @@ func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 	}
 	if st.Leader == st.Peer {
 		r.ReadsServed, r.WritesServed = h.served.reads.Load(), h.served.writes.Load()
+		r.ExtraWork = uint64(h.work.extra.Load())
 		r.Txns = h.reportTxns()
 	}
 	r.Peers = peers(&st.Conf)

@@ -2,6 +2,7 @@ package store
 
 import (
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/kvnode/store/cuts"
 	"github.com/miruvor/miruvor/kvnode/store/feed"
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
@@ -31,7 +32,10 @@ type Request struct {
 	replica   *replicaHandle
 	bytes     int64 // what the request counts towards the limits on unanswered requests
 	partBytes int64 // how much of that is for its decoded operations
-	work      int64 // work is the total cost of the collection ops run for this request, roughly the bytes read and returned.
+	// work is what readers have done for the request. It is a part of [Request.cost].
+	work work.Units
+	// worksFor is the replica whose load a request adds to, if the request has no "replica".
+	worksFor *replicaHandle
 	// deadline is in milliseconds of the store's monotonic clock, Config.Raft.Elapsed. Zero means no deadline.
 	deadline uint64
 	store    *Store

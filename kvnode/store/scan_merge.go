@@ -80,6 +80,7 @@ func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageRe
 			break
 		}
 		b.stamp = c.one.stamp
+		c.one.rows++
 		err := b.add(c.key, c.it.Value(), c.one.at)
 		if b.request.reaps != nil {
 			b.request.reaps, err = nil, errUndecided

@@ -49,6 +49,7 @@ type pageShard struct {
 	// removals is nil unless a read of counters asks for them.
 	removals *kvpb.Removals
 	stamp    *pageStamp
+	rows     int // the rows that the page has read from this shard
 }
 
 // workerScans prepares one worker's shards for scan pages that cover several shards. It checks that these shards may

@@ -112,6 +112,7 @@ type Store struct {
 	diskLow      atomic.Bool
 	diskScarce   atomic.Bool
 	load         loadCounters
+	meter        meter
 	activity     activity
 	clusterLevel risingLevel
 	recency      recency
@@ -168,6 +169,7 @@ func Open(c Config) (*Store, error) {
 	s.responseSyncer = newResponseSyncer(s)
 	s.metrics.repairs = newRepairMetrics(c.Metrics)
 	s.metrics.collections = newCollectionMetrics(s)
+	s.startMeter()
 	s.spiller = newSpiller(s)
 	s.journal = newJournalReader(s)
 	s.Verifier = newVerifier(s)

@@ -186,6 +186,7 @@ func (f *fetcher) read(first int, userKeys [][]byte) {
 		if !ok || f.err != nil {
 			return
 		}
+		f.request.countValue(value)
 		record, err := keys.ParseRecord(value)
 		if err == nil {
 			err = f.add(first+i, userKeys[i], &record, nil)

@@ -12531,8 +12531,8 @@ type Response struct {
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The time spent in the store, for latency diagnosis.
 	TookUs uint32 `protobuf:"varint,3,opt,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"`
-	// From stores to routers, which charge it: the work that the request has caused beyond its own
-	// size, in bytes. Below 64 KiB it is 0.
+	// From stores to routers, which charge it: the work that the request has caused beyond one request
+	// unit, or one for each key of a fetch. A request unit is 1,024, and less than that is 0.
 	Work uint32 `protobuf:"varint,50,opt,name=work,proto3" json:"work,omitempty"`
 	// Likewise: the bytes by which strings have grown beyond the values in the request.
 	CreatedBytes uint32 `protobuf:"varint,51,opt,name=created_bytes,json=createdBytes,proto3" json:"created_bytes,omitempty"`

@@ -1910,6 +1910,8 @@ type NamespaceUsage struct {
 	ReadsPerSecond  float64 `protobuf:"fixed64,6,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
 	WritesPerSecond float64 `protobuf:"fixed64,7,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
 	BytesPerSecond  float64 `protobuf:"fixed64,8,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	// Only in the sum of all routers: the reads and writes, plus the extra work that stores report.
+	RequestUnitsPerSecond float64 `protobuf:"fixed64,118,opt,name=request_units_per_second,json=requestUnitsPerSecond,proto3" json:"request_units_per_second,omitempty"`
 	// A router has refused a request for the namespace's quota in the last 10 seconds.
 	Throttled bool `protobuf:"varint,9,opt,name=throttled,proto3" json:"throttled,omitempty"`
 	// Of a cache: the evictions that a router has learned of since it started.
@@ -2017,6 +2019,13 @@ func (x *NamespaceUsage) GetWritesPerSecond() float64 {
 func (x *NamespaceUsage) GetBytesPerSecond() float64 {
 	if x != nil {
 		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *NamespaceUsage) GetRequestUnitsPerSecond() float64 {
+	if x != nil {
+		return x.RequestUnitsPerSecond
 	}
 	return 0
 }
@@ -2491,7 +2500,7 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x06tokens\x18\x05 \x01(\rR\x06tokens\x12;\n" +
 	"\visolated_in\x182 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\n" +
 	"isolatedIn\x12%\n" +
-	"\x0ereplaced_until\x18\x06 \x01(\x04R\rreplacedUntil\"\xf9\x05\n" +
+	"\x0ereplaced_until\x18\x06 \x01(\x04R\rreplacedUntil\"\xb2\x06\n" +
 	"\x0eNamespaceUsage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
 	"\acounted\x18\x02 \x01(\bR\acounted\x12$\n" +
@@ -2500,7 +2509,8 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\x12(\n" +
 	"\x10reads_per_second\x18\x06 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\a \x01(\x01R\x0fwritesPerSecond\x12(\n" +
-	"\x10bytes_per_second\x18\b \x01(\x01R\x0ebytesPerSecond\x12\x1c\n" +
+	"\x10bytes_per_second\x18\b \x01(\x01R\x0ebytesPerSecond\x127\n" +
+	"\x18request_units_per_second\x18v \x01(\x01R\x15requestUnitsPerSecond\x12\x1c\n" +
 	"\tthrottled\x18\t \x01(\bR\tthrottled\x12!\n" +
 	"\fevicted_keys\x18- \x01(\x04R\vevictedKeys\x12-\n" +
 	"\x12eviction_exhausted\x18. \x01(\bR\x11evictionExhausted\x12\x1f\n" +

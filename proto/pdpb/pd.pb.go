@@ -1209,6 +1209,9 @@ type ReplicaReport struct {
 	// From a leader: requests that it has served since its process began.
 	ReadsServed  uint64 `protobuf:"varint,60,opt,name=reads_served,json=readsServed,proto3" json:"reads_served,omitempty"`
 	WritesServed uint64 `protobuf:"varint,61,opt,name=writes_served,json=writesServed,proto3" json:"writes_served,omitempty"`
+	// From a leader: the work of those requests beyond one request unit each, and that of upkeep. A request unit is 1,024.
+	// A store of 1.0.0-rc.4 reports none.
+	ExtraWork uint64 `protobuf:"varint,118,opt,name=extra_work,json=extraWork,proto3" json:"extra_work,omitempty"`
 	// The feature level of the applied state; unset means 1.
 	Level uint32 `protobuf:"varint,38,opt,name=level,proto3" json:"level,omitempty"`
 	// From a parent: how far this store has copied it.
@@ -1466,6 +1469,13 @@ func (x *ReplicaReport) GetReadsServed() uint64 {
 func (x *ReplicaReport) GetWritesServed() uint64 {
 	if x != nil {
 		return x.WritesServed
+	}
+	return 0
+}
+
+func (x *ReplicaReport) GetExtraWork() uint64 {
+	if x != nil {
+		return x.ExtraWork
 	}
 	return 0
 }
@@ -2279,8 +2289,10 @@ type StoreStats struct {
 	// The copies that wait for an administrator's decision.
 	Kept []*KeptCopy `protobuf:"bytes,63,rep,name=kept,proto3" json:"kept,omitempty"`
 	// As ProcessReport.kernel. It shows which routers share the store's machine.
-	Kernel        string        `protobuf:"bytes,22,opt,name=kernel,proto3" json:"kernel,omitempty"`
-	Process       *ProcessUsage `protobuf:"bytes,23,opt,name=process,proto3" json:"process,omitempty"`
+	Kernel  string        `protobuf:"bytes,22,opt,name=kernel,proto3" json:"kernel,omitempty"`
+	Process *ProcessUsage `protobuf:"bytes,23,opt,name=process,proto3" json:"process,omitempty"`
+	// The namespaces that have caused more work lately than their requests show.
+	Namespaces    []*NamespaceWork `protobuf:"bytes,118,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2434,6 +2446,66 @@ func (x *StoreStats) GetProcess() *ProcessUsage {
 	return nil
 }
 
+func (x *StoreStats) GetNamespaces() []*NamespaceWork {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+type NamespaceWork struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// As ReplicaReport.extra_work, but in request units, and averaged over about ten seconds.
+	ExtraUnitsPerSecond float32 `protobuf:"fixed32,2,opt,name=extra_units_per_second,json=extraUnitsPerSecond,proto3" json:"extra_units_per_second,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *NamespaceWork) Reset() {
+	*x = NamespaceWork{}
+	mi := &file_pdpb_pd_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamespaceWork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamespaceWork) ProtoMessage() {}
+
+func (x *NamespaceWork) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamespaceWork.ProtoReflect.Descriptor instead.
+func (*NamespaceWork) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *NamespaceWork) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NamespaceWork) GetExtraUnitsPerSecond() float32 {
+	if x != nil {
+		return x.ExtraUnitsPerSecond
+	}
+	return 0
+}
+
 // ProcessUsage describes a store's process, including a router that runs in it.
 type ProcessUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2451,7 +2523,7 @@ type ProcessUsage struct {
 
 func (x *ProcessUsage) Reset() {
 	*x = ProcessUsage{}
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2463,7 +2535,7 @@ func (x *ProcessUsage) String() string {
 func (*ProcessUsage) ProtoMessage() {}
 
 func (x *ProcessUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2476,7 +2548,7 @@ func (x *ProcessUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessUsage.ProtoReflect.Descriptor instead.
 func (*ProcessUsage) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ProcessUsage) GetVersion() string {
@@ -2533,7 +2605,7 @@ type DurabilityReport struct {
 
 func (x *DurabilityReport) Reset() {
 	*x = DurabilityReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2545,7 +2617,7 @@ func (x *DurabilityReport) String() string {
 func (*DurabilityReport) ProtoMessage() {}
 
 func (x *DurabilityReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2558,7 +2630,7 @@ func (x *DurabilityReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DurabilityReport.ProtoReflect.Descriptor instead.
 func (*DurabilityReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DurabilityReport) GetRevision() uint64 {
@@ -2613,7 +2685,7 @@ type BrokenLink struct {
 
 func (x *BrokenLink) Reset() {
 	*x = BrokenLink{}
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2697,7 @@ func (x *BrokenLink) String() string {
 func (*BrokenLink) ProtoMessage() {}
 
 func (x *BrokenLink) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2710,7 @@ func (x *BrokenLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
 func (*BrokenLink) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BrokenLink) GetStore() uint64 {
@@ -2689,7 +2761,7 @@ type StoreProblem struct {
 
 func (x *StoreProblem) Reset() {
 	*x = StoreProblem{}
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2701,7 +2773,7 @@ func (x *StoreProblem) String() string {
 func (*StoreProblem) ProtoMessage() {}
 
 func (x *StoreProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2714,7 +2786,7 @@ func (x *StoreProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreProblem.ProtoReflect.Descriptor instead.
 func (*StoreProblem) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StoreProblem) GetKind() string {
@@ -2761,7 +2833,7 @@ type StoreReport struct {
 
 func (x *StoreReport) Reset() {
 	*x = StoreReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2773,7 +2845,7 @@ func (x *StoreReport) String() string {
 func (*StoreReport) ProtoMessage() {}
 
 func (x *StoreReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2786,7 +2858,7 @@ func (x *StoreReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreReport.ProtoReflect.Descriptor instead.
 func (*StoreReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StoreReport) GetIdentity() *RegisterRequest {
@@ -2878,7 +2950,7 @@ type Orders struct {
 
 func (x *Orders) Reset() {
 	*x = Orders{}
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2890,7 +2962,7 @@ func (x *Orders) String() string {
 func (*Orders) ProtoMessage() {}
 
 func (x *Orders) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2903,7 +2975,7 @@ func (x *Orders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orders.ProtoReflect.Descriptor instead.
 func (*Orders) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Orders) GetOrders() []*Order {
@@ -3026,7 +3098,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3038,7 +3110,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3051,7 +3123,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Order) GetShard() *metapb.Shard {
@@ -3358,7 +3430,7 @@ type Suspend struct {
 
 func (x *Suspend) Reset() {
 	*x = Suspend{}
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3442,7 @@ func (x *Suspend) String() string {
 func (*Suspend) ProtoMessage() {}
 
 func (x *Suspend) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3455,7 @@ func (x *Suspend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspend.ProtoReflect.Descriptor instead.
 func (*Suspend) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Suspend) GetCopy() uint32 {
@@ -3415,7 +3487,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3427,7 +3499,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3440,7 +3512,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
 }
 
 type Form struct {
@@ -3451,7 +3523,7 @@ type Form struct {
 
 func (x *Form) Reset() {
 	*x = Form{}
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3463,7 +3535,7 @@ func (x *Form) String() string {
 func (*Form) ProtoMessage() {}
 
 func (x *Form) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3476,7 +3548,7 @@ func (x *Form) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Form.ProtoReflect.Descriptor instead.
 func (*Form) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
 }
 
 type Create struct {
@@ -3487,7 +3559,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3571,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +3584,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
 }
 
 // Change is an atomic membership change. With several parts it goes through a joint
@@ -3531,7 +3603,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3543,7 +3615,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3556,7 +3628,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Change) GetConfIndex() uint64 {
@@ -3590,7 +3662,7 @@ type PeerChange struct {
 
 func (x *PeerChange) Reset() {
 	*x = PeerChange{}
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3602,7 +3674,7 @@ func (x *PeerChange) String() string {
 func (*PeerChange) ProtoMessage() {}
 
 func (x *PeerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3615,7 +3687,7 @@ func (x *PeerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerChange.ProtoReflect.Descriptor instead.
 func (*PeerChange) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PeerChange) GetKind() PeerChangeKind {
@@ -3641,7 +3713,7 @@ type RaiseFence struct {
 
 func (x *RaiseFence) Reset() {
 	*x = RaiseFence{}
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3725,7 @@ func (x *RaiseFence) String() string {
 func (*RaiseFence) ProtoMessage() {}
 
 func (x *RaiseFence) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3738,7 @@ func (x *RaiseFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFence.ProtoReflect.Descriptor instead.
 func (*RaiseFence) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RaiseFence) GetFence() *metapb.Fence {
@@ -3688,7 +3760,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3700,7 +3772,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3713,7 +3785,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Transfer) GetTo() uint64 {
@@ -3741,7 +3813,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +3825,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +3838,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Admit) GetPeer() uint64 {
@@ -3788,7 +3860,7 @@ type Discard struct {
 
 func (x *Discard) Reset() {
 	*x = Discard{}
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3800,7 +3872,7 @@ func (x *Discard) String() string {
 func (*Discard) ProtoMessage() {}
 
 func (x *Discard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3813,7 +3885,7 @@ func (x *Discard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Discard.ProtoReflect.Descriptor instead.
 func (*Discard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Discard) GetPeer() uint64 {
@@ -3843,7 +3915,7 @@ type MakeRoom struct {
 
 func (x *MakeRoom) Reset() {
 	*x = MakeRoom{}
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3855,7 +3927,7 @@ func (x *MakeRoom) String() string {
 func (*MakeRoom) ProtoMessage() {}
 
 func (x *MakeRoom) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3868,7 +3940,7 @@ func (x *MakeRoom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeRoom.ProtoReflect.Descriptor instead.
 func (*MakeRoom) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MakeRoom) GetPeer() uint64 {
@@ -3895,7 +3967,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3907,7 +3979,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3920,7 +3992,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Seal) GetGeneration() uint32 {
@@ -3946,7 +4018,7 @@ type Unseal struct {
 
 func (x *Unseal) Reset() {
 	*x = Unseal{}
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4030,7 @@ func (x *Unseal) String() string {
 func (*Unseal) ProtoMessage() {}
 
 func (x *Unseal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4043,7 @@ func (x *Unseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unseal.ProtoReflect.Descriptor instead.
 func (*Unseal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Unseal) GetAttempt() uint64 {
@@ -3989,7 +4061,7 @@ type PrepareSplit struct {
 
 func (x *PrepareSplit) Reset() {
 	*x = PrepareSplit{}
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4001,7 +4073,7 @@ func (x *PrepareSplit) String() string {
 func (*PrepareSplit) ProtoMessage() {}
 
 func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4014,7 +4086,7 @@ func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareSplit.ProtoReflect.Descriptor instead.
 func (*PrepareSplit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
 }
 
 // Mark has no effect if the applied configuration is another one, or if the shard's fence is above
@@ -4028,7 +4100,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4040,7 +4112,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4053,7 +4125,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Mark) GetConfIndex() uint64 {
@@ -4073,7 +4145,7 @@ type EndShard struct {
 
 func (x *EndShard) Reset() {
 	*x = EndShard{}
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4085,7 +4157,7 @@ func (x *EndShard) String() string {
 func (*EndShard) ProtoMessage() {}
 
 func (x *EndShard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4098,7 +4170,7 @@ func (x *EndShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndShard.ProtoReflect.Descriptor instead.
 func (*EndShard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *EndShard) GetConfIndex() uint64 {
@@ -4117,7 +4189,7 @@ type CopyParent struct {
 
 func (x *CopyParent) Reset() {
 	*x = CopyParent{}
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4129,7 +4201,7 @@ func (x *CopyParent) String() string {
 func (*CopyParent) ProtoMessage() {}
 
 func (x *CopyParent) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4142,7 +4214,7 @@ func (x *CopyParent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyParent.ProtoReflect.Descriptor instead.
 func (*CopyParent) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
 }
 
 // RouteVersion orders the states of the route table. After a change of revision only a full
@@ -4157,7 +4229,7 @@ type RouteVersion struct {
 
 func (x *RouteVersion) Reset() {
 	*x = RouteVersion{}
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4169,7 +4241,7 @@ func (x *RouteVersion) String() string {
 func (*RouteVersion) ProtoMessage() {}
 
 func (x *RouteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4182,7 +4254,7 @@ func (x *RouteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteVersion.ProtoReflect.Descriptor instead.
 func (*RouteVersion) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RouteVersion) GetRevision() uint64 {
@@ -4214,7 +4286,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4226,7 +4298,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4239,7 +4311,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Route) GetShard() uint64 {
@@ -4299,7 +4371,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4311,7 +4383,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4324,7 +4396,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *WatchRoutesRequest) GetFrom() *RouteVersion {
@@ -4381,7 +4453,7 @@ type RouteUpdate struct {
 
 func (x *RouteUpdate) Reset() {
 	*x = RouteUpdate{}
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4393,7 +4465,7 @@ func (x *RouteUpdate) String() string {
 func (*RouteUpdate) ProtoMessage() {}
 
 func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4406,7 +4478,7 @@ func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteUpdate.ProtoReflect.Descriptor instead.
 func (*RouteUpdate) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RouteUpdate) GetVersion() *RouteVersion {
@@ -4510,7 +4582,7 @@ type RouterReport struct {
 
 func (x *RouterReport) Reset() {
 	*x = RouterReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4522,7 +4594,7 @@ func (x *RouterReport) String() string {
 func (*RouterReport) ProtoMessage() {}
 
 func (x *RouterReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4535,7 +4607,7 @@ func (x *RouterReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterReport.ProtoReflect.Descriptor instead.
 func (*RouterReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RouterReport) GetGrpcAddr() string {
@@ -4645,7 +4717,7 @@ type RouterState struct {
 
 func (x *RouterState) Reset() {
 	*x = RouterState{}
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4657,7 +4729,7 @@ func (x *RouterState) String() string {
 func (*RouterState) ProtoMessage() {}
 
 func (x *RouterState) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4670,7 +4742,7 @@ func (x *RouterState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterState.ProtoReflect.Descriptor instead.
 func (*RouterState) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RouterState) GetInstance() string {
@@ -4775,7 +4847,7 @@ type Timeouts struct {
 
 func (x *Timeouts) Reset() {
 	*x = Timeouts{}
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4787,7 +4859,7 @@ func (x *Timeouts) String() string {
 func (*Timeouts) ProtoMessage() {}
 
 func (x *Timeouts) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4800,7 +4872,7 @@ func (x *Timeouts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeouts.ProtoReflect.Descriptor instead.
 func (*Timeouts) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Timeouts) GetCause() TimeoutCause {
@@ -4868,7 +4940,7 @@ type LimitRefusals struct {
 
 func (x *LimitRefusals) Reset() {
 	*x = LimitRefusals{}
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4880,7 +4952,7 @@ func (x *LimitRefusals) String() string {
 func (*LimitRefusals) ProtoMessage() {}
 
 func (x *LimitRefusals) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4893,7 +4965,7 @@ func (x *LimitRefusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRefusals.ProtoReflect.Descriptor instead.
 func (*LimitRefusals) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LimitRefusals) GetNamespace() string {
@@ -4950,7 +5022,7 @@ type RouterTraffic struct {
 
 func (x *RouterTraffic) Reset() {
 	*x = RouterTraffic{}
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4962,7 +5034,7 @@ func (x *RouterTraffic) String() string {
 func (*RouterTraffic) ProtoMessage() {}
 
 func (x *RouterTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4975,7 +5047,7 @@ func (x *RouterTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterTraffic.ProtoReflect.Descriptor instead.
 func (*RouterTraffic) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RouterTraffic) GetLabels() map[string]string {
@@ -5026,7 +5098,7 @@ type ObservedMode struct {
 
 func (x *ObservedMode) Reset() {
 	*x = ObservedMode{}
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5038,7 +5110,7 @@ func (x *ObservedMode) String() string {
 func (*ObservedMode) ProtoMessage() {}
 
 func (x *ObservedMode) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5051,7 +5123,7 @@ func (x *ObservedMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservedMode.ProtoReflect.Descriptor instead.
 func (*ObservedMode) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ObservedMode) GetName() string {
@@ -5078,7 +5150,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5090,7 +5162,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5103,7 +5175,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RouterAck) GetWantsState() bool {
@@ -5121,7 +5193,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5133,7 +5205,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5146,7 +5218,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
 }
 
 type ClusterStatusResponse struct {
@@ -5198,7 +5270,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5210,7 +5282,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5223,7 +5295,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -5424,7 +5496,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5436,7 +5508,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5449,7 +5521,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Finding) GetWhat() string {
@@ -5516,7 +5588,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5528,7 +5600,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5541,7 +5613,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
 }
 
 type ListStoresResponse struct {
@@ -5553,7 +5625,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5565,7 +5637,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5578,7 +5650,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -5608,7 +5680,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5620,7 +5692,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5633,7 +5705,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -5710,7 +5782,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5722,7 +5794,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5735,7 +5807,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -5754,7 +5826,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5766,7 +5838,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5779,7 +5851,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -5798,14 +5870,16 @@ type ShardStatus struct {
 	// Why the shard is down and what it waits for; empty if it is not.
 	Outage string `protobuf:"bytes,10,opt,name=outage,proto3" json:"outage,omitempty"`
 	// Set while the shard is being split. Its record has the state and the children, also afterwards.
-	Split         *SplitProgress `protobuf:"bytes,11,opt,name=split,proto3" json:"split,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Split *SplitProgress `protobuf:"bytes,11,opt,name=split,proto3" json:"split,omitempty"`
+	// The work of its leader, averaged over about ten seconds.
+	RequestUnitsPerSecond float32 `protobuf:"fixed32,118,opt,name=request_units_per_second,json=requestUnitsPerSecond,proto3" json:"request_units_per_second,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5817,7 +5891,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5830,7 +5904,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -5868,6 +5942,13 @@ func (x *ShardStatus) GetSplit() *SplitProgress {
 	return nil
 }
 
+func (x *ShardStatus) GetRequestUnitsPerSecond() float32 {
+	if x != nil {
+		return x.RequestUnitsPerSecond
+	}
+	return 0
+}
+
 // SplitProgress is how far a split is. The fields mean the same as in Operator.
 type SplitProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5885,7 +5966,7 @@ type SplitProgress struct {
 
 func (x *SplitProgress) Reset() {
 	*x = SplitProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5897,7 +5978,7 @@ func (x *SplitProgress) String() string {
 func (*SplitProgress) ProtoMessage() {}
 
 func (x *SplitProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5910,7 +5991,7 @@ func (x *SplitProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitProgress.ProtoReflect.Descriptor instead.
 func (*SplitProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SplitProgress) GetSteps() []string {
@@ -5973,7 +6054,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[67]
+	mi := &file_pdpb_pd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5985,7 +6066,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[67]
+	mi := &file_pdpb_pd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5998,7 +6079,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -6039,7 +6120,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[68]
+	mi := &file_pdpb_pd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6051,7 +6132,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[68]
+	mi := &file_pdpb_pd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6064,7 +6145,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{68}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -6128,7 +6209,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[69]
+	mi := &file_pdpb_pd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6140,7 +6221,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[69]
+	mi := &file_pdpb_pd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6153,7 +6234,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{69}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -6251,7 +6332,7 @@ type LevelStatus struct {
 
 func (x *LevelStatus) Reset() {
 	*x = LevelStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[70]
+	mi := &file_pdpb_pd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6263,7 +6344,7 @@ func (x *LevelStatus) String() string {
 func (*LevelStatus) ProtoMessage() {}
 
 func (x *LevelStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[70]
+	mi := &file_pdpb_pd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6276,7 +6357,7 @@ func (x *LevelStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
 func (*LevelStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{70}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *LevelStatus) GetLevel() uint32 {
@@ -6335,7 +6416,7 @@ type RecordsCopy struct {
 
 func (x *RecordsCopy) Reset() {
 	*x = RecordsCopy{}
-	mi := &file_pdpb_pd_proto_msgTypes[71]
+	mi := &file_pdpb_pd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6347,7 +6428,7 @@ func (x *RecordsCopy) String() string {
 func (*RecordsCopy) ProtoMessage() {}
 
 func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[71]
+	mi := &file_pdpb_pd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6360,7 +6441,7 @@ func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsCopy.ProtoReflect.Descriptor instead.
 func (*RecordsCopy) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{71}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RecordsCopy) GetTerm() uint64 {
@@ -6419,7 +6500,7 @@ type OfferRecordsRequest struct {
 
 func (x *OfferRecordsRequest) Reset() {
 	*x = OfferRecordsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[72]
+	mi := &file_pdpb_pd_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6431,7 +6512,7 @@ func (x *OfferRecordsRequest) String() string {
 func (*OfferRecordsRequest) ProtoMessage() {}
 
 func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[72]
+	mi := &file_pdpb_pd_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6444,7 +6525,7 @@ func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsRequest.ProtoReflect.Descriptor instead.
 func (*OfferRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{72}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *OfferRecordsRequest) GetIdentity() *RegisterRequest {
@@ -6484,7 +6565,7 @@ type OfferRecordsResponse struct {
 
 func (x *OfferRecordsResponse) Reset() {
 	*x = OfferRecordsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[73]
+	mi := &file_pdpb_pd_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6496,7 +6577,7 @@ func (x *OfferRecordsResponse) String() string {
 func (*OfferRecordsResponse) ProtoMessage() {}
 
 func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[73]
+	mi := &file_pdpb_pd_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6509,7 +6590,7 @@ func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsResponse.ProtoReflect.Descriptor instead.
 func (*OfferRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{73}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *OfferRecordsResponse) GetWantsRecords() bool {
@@ -6593,7 +6674,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12?\n" +
 	"\n" +
 	"durability\x18\x05 \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\n" +
-	"durability\"\xae\f\n" +
+	"durability\"\xcd\f\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\x04R\x04peer\x121\n" +
@@ -6625,7 +6706,9 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\aretired\x18$ \x01(\bR\aretired\x121\n" +
 	"\x06sealed\x18# \x01(\v2\x19.miruvor.pd.v1.SealReportR\x06sealed\x12!\n" +
 	"\freads_served\x18< \x01(\x04R\vreadsServed\x12#\n" +
-	"\rwrites_served\x18= \x01(\x04R\fwritesServed\x12\x14\n" +
+	"\rwrites_served\x18= \x01(\x04R\fwritesServed\x12\x1d\n" +
+	"\n" +
+	"extra_work\x18v \x01(\x04R\textraWork\x12\x14\n" +
 	"\x05level\x18& \x01(\rR\x05level\x120\n" +
 	"\x05split\x18F \x01(\v2\x1a.miruvor.pd.v1.SplitReportR\x05split\x12)\n" +
 	"\x03end\x18G \x01(\v2\x17.miruvor.pd.v1.EndProofR\x03end\x12,\n" +
@@ -6709,7 +6792,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1f\n" +
 	"\vtotal_bytes\x18\x03 \x01(\x04R\n" +
-	"totalBytes\"\xd3\x05\n" +
+	"totalBytes\"\x91\x06\n" +
 	"\n" +
 	"StoreStats\x12%\n" +
 	"\x0ecapacity_bytes\x18\x01 \x01(\x04R\rcapacityBytes\x12'\n" +
@@ -6730,7 +6813,13 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"durability\x12+\n" +
 	"\x04kept\x18? \x03(\v2\x17.miruvor.pd.v1.KeptCopyR\x04kept\x12\x16\n" +
 	"\x06kernel\x18\x16 \x01(\tR\x06kernel\x125\n" +
-	"\aprocess\x18\x17 \x01(\v2\x1b.miruvor.pd.v1.ProcessUsageR\aprocess\"\xac\x01\n" +
+	"\aprocess\x18\x17 \x01(\v2\x1b.miruvor.pd.v1.ProcessUsageR\aprocess\x12<\n" +
+	"\n" +
+	"namespaces\x18v \x03(\v2\x1c.miruvor.pd.v1.NamespaceWorkR\n" +
+	"namespaces\"X\n" +
+	"\rNamespaceWork\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
+	"\x16extra_units_per_second\x18\x02 \x01(\x02R\x13extraUnitsPerSecond\"\xac\x01\n" +
 	"\fProcessUsage\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1b\n" +
 	"\tuptime_ms\x18\x02 \x01(\x04R\buptimeMs\x12\x1b\n" +
@@ -7004,14 +7093,15 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x11ListShardsRequest\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\x04R\x06shards\"H\n" +
 	"\x12ListShardsResponse\x122\n" +
-	"\x06shards\x18\x01 \x03(\v2\x1a.miruvor.pd.v1.ShardStatusR\x06shards\"\xed\x01\n" +
+	"\x06shards\x18\x01 \x03(\v2\x1a.miruvor.pd.v1.ShardStatusR\x06shards\"\xa6\x02\n" +
 	"\vShardStatus\x12,\n" +
 	"\x05shard\x18\x01 \x01(\v2\x16.miruvor.meta.v1.ShardR\x05shard\x12*\n" +
 	"\x05route\x18\x02 \x01(\v2\x14.miruvor.pd.v1.RouteR\x05route\x128\n" +
 	"\breplicas\x18\x03 \x03(\v2\x1c.miruvor.pd.v1.ReplicaStatusR\breplicas\x12\x16\n" +
 	"\x06outage\x18\n" +
 	" \x01(\tR\x06outage\x122\n" +
-	"\x05split\x18\v \x01(\v2\x1c.miruvor.pd.v1.SplitProgressR\x05split\"\xc7\x01\n" +
+	"\x05split\x18\v \x01(\v2\x1c.miruvor.pd.v1.SplitProgressR\x05split\x127\n" +
+	"\x18request_units_per_second\x18v \x01(\x02R\x15requestUnitsPerSecond\"\xc7\x01\n" +
 	"\rSplitProgress\x12\x14\n" +
 	"\x05steps\x18\x01 \x03(\tR\x05steps\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\rR\x04step\x12\x14\n" +
@@ -7139,7 +7229,7 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),               // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),                 // 1: miruvor.pd.v1.SplitStage
@@ -7168,239 +7258,241 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*LogPosition)(nil),             // 24: miruvor.pd.v1.LogPosition
 	(*SnapshotProgress)(nil),        // 25: miruvor.pd.v1.SnapshotProgress
 	(*StoreStats)(nil),              // 26: miruvor.pd.v1.StoreStats
-	(*ProcessUsage)(nil),            // 27: miruvor.pd.v1.ProcessUsage
-	(*DurabilityReport)(nil),        // 28: miruvor.pd.v1.DurabilityReport
-	(*BrokenLink)(nil),              // 29: miruvor.pd.v1.BrokenLink
-	(*StoreProblem)(nil),            // 30: miruvor.pd.v1.StoreProblem
-	(*StoreReport)(nil),             // 31: miruvor.pd.v1.StoreReport
-	(*Orders)(nil),                  // 32: miruvor.pd.v1.Orders
-	(*Order)(nil),                   // 33: miruvor.pd.v1.Order
-	(*Suspend)(nil),                 // 34: miruvor.pd.v1.Suspend
-	(*Reserve)(nil),                 // 35: miruvor.pd.v1.Reserve
-	(*Form)(nil),                    // 36: miruvor.pd.v1.Form
-	(*Create)(nil),                  // 37: miruvor.pd.v1.Create
-	(*Change)(nil),                  // 38: miruvor.pd.v1.Change
-	(*PeerChange)(nil),              // 39: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),              // 40: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),                // 41: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                   // 42: miruvor.pd.v1.Admit
-	(*Discard)(nil),                 // 43: miruvor.pd.v1.Discard
-	(*MakeRoom)(nil),                // 44: miruvor.pd.v1.MakeRoom
-	(*Seal)(nil),                    // 45: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                  // 46: miruvor.pd.v1.Unseal
-	(*PrepareSplit)(nil),            // 47: miruvor.pd.v1.PrepareSplit
-	(*Mark)(nil),                    // 48: miruvor.pd.v1.Mark
-	(*EndShard)(nil),                // 49: miruvor.pd.v1.EndShard
-	(*CopyParent)(nil),              // 50: miruvor.pd.v1.CopyParent
-	(*RouteVersion)(nil),            // 51: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                   // 52: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),      // 53: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),             // 54: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),            // 55: miruvor.pd.v1.RouterReport
-	(*RouterState)(nil),             // 56: miruvor.pd.v1.RouterState
-	(*Timeouts)(nil),                // 57: miruvor.pd.v1.Timeouts
-	(*LimitRefusals)(nil),           // 58: miruvor.pd.v1.LimitRefusals
-	(*RouterTraffic)(nil),           // 59: miruvor.pd.v1.RouterTraffic
-	(*ObservedMode)(nil),            // 60: miruvor.pd.v1.ObservedMode
-	(*RouterAck)(nil),               // 61: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),    // 62: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),   // 63: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),                 // 64: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),       // 65: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),      // 66: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),             // 67: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),       // 68: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),      // 69: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),             // 70: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),           // 71: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),           // 72: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),     // 73: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),    // 74: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),             // 75: miruvor.pd.v1.LevelStatus
-	(*RecordsCopy)(nil),             // 76: miruvor.pd.v1.RecordsCopy
-	(*OfferRecordsRequest)(nil),     // 77: miruvor.pd.v1.OfferRecordsRequest
-	(*OfferRecordsResponse)(nil),    // 78: miruvor.pd.v1.OfferRecordsResponse
-	nil,                             // 79: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	nil,                             // 80: miruvor.pd.v1.RouterTraffic.LabelsEntry
-	nil,                             // 81: miruvor.pd.v1.RouterTraffic.RatesEntry
-	nil,                             // 82: miruvor.pd.v1.RecordsCopy.RecordsEntry
-	(*ProcessReport)(nil),           // 83: miruvor.pd.v1.ProcessReport
-	(*metapb.Durability)(nil),       // 84: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),            // 85: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),         // 86: miruvor.meta.v1.BootMark
-	(*metapb.DirectorySummary)(nil), // 87: miruvor.meta.v1.DirectorySummary
-	(*metapb.Store)(nil),            // 88: miruvor.meta.v1.Store
-	(*metapb.DurabilityPlan)(nil),   // 89: miruvor.meta.v1.DurabilityPlan
-	(*metapb.Epoch)(nil),            // 90: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 91: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),            // 92: miruvor.meta.v1.Fence
-	(*EarlyExpiry)(nil),             // 93: miruvor.pd.v1.EarlyExpiry
-	(*Redating)(nil),                // 94: miruvor.pd.v1.Redating
-	(metapb.MajoritySync)(0),        // 95: miruvor.meta.v1.MajoritySync
-	(*KeptCopy)(nil),                // 96: miruvor.pd.v1.KeptCopy
-	(metapb.LeaseStage)(0),          // 97: miruvor.meta.v1.LeaseStage
-	(*VerifyReport)(nil),            // 98: miruvor.pd.v1.VerifyReport
-	(*KeptCall)(nil),                // 99: miruvor.pd.v1.KeptCall
-	(*metapb.Shard)(nil),            // 100: miruvor.meta.v1.Shard
-	(*Verify)(nil),                  // 101: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),        // 102: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),            // 103: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),          // 104: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),            // 105: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),           // 106: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),             // 107: miruvor.pd.v1.Authentication
-	(*AnswerKeptCallRequest)(nil),   // 108: miruvor.pd.v1.AnswerKeptCallRequest
-	(*AnswerKeptCallResponse)(nil),  // 109: miruvor.pd.v1.AnswerKeptCallResponse
+	(*NamespaceWork)(nil),           // 27: miruvor.pd.v1.NamespaceWork
+	(*ProcessUsage)(nil),            // 28: miruvor.pd.v1.ProcessUsage
+	(*DurabilityReport)(nil),        // 29: miruvor.pd.v1.DurabilityReport
+	(*BrokenLink)(nil),              // 30: miruvor.pd.v1.BrokenLink
+	(*StoreProblem)(nil),            // 31: miruvor.pd.v1.StoreProblem
+	(*StoreReport)(nil),             // 32: miruvor.pd.v1.StoreReport
+	(*Orders)(nil),                  // 33: miruvor.pd.v1.Orders
+	(*Order)(nil),                   // 34: miruvor.pd.v1.Order
+	(*Suspend)(nil),                 // 35: miruvor.pd.v1.Suspend
+	(*Reserve)(nil),                 // 36: miruvor.pd.v1.Reserve
+	(*Form)(nil),                    // 37: miruvor.pd.v1.Form
+	(*Create)(nil),                  // 38: miruvor.pd.v1.Create
+	(*Change)(nil),                  // 39: miruvor.pd.v1.Change
+	(*PeerChange)(nil),              // 40: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),              // 41: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),                // 42: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                   // 43: miruvor.pd.v1.Admit
+	(*Discard)(nil),                 // 44: miruvor.pd.v1.Discard
+	(*MakeRoom)(nil),                // 45: miruvor.pd.v1.MakeRoom
+	(*Seal)(nil),                    // 46: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                  // 47: miruvor.pd.v1.Unseal
+	(*PrepareSplit)(nil),            // 48: miruvor.pd.v1.PrepareSplit
+	(*Mark)(nil),                    // 49: miruvor.pd.v1.Mark
+	(*EndShard)(nil),                // 50: miruvor.pd.v1.EndShard
+	(*CopyParent)(nil),              // 51: miruvor.pd.v1.CopyParent
+	(*RouteVersion)(nil),            // 52: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                   // 53: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),      // 54: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),             // 55: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),            // 56: miruvor.pd.v1.RouterReport
+	(*RouterState)(nil),             // 57: miruvor.pd.v1.RouterState
+	(*Timeouts)(nil),                // 58: miruvor.pd.v1.Timeouts
+	(*LimitRefusals)(nil),           // 59: miruvor.pd.v1.LimitRefusals
+	(*RouterTraffic)(nil),           // 60: miruvor.pd.v1.RouterTraffic
+	(*ObservedMode)(nil),            // 61: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),               // 62: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),    // 63: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),   // 64: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),                 // 65: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),       // 66: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),      // 67: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),             // 68: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),       // 69: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),      // 70: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),             // 71: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),           // 72: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),           // 73: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),     // 74: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),    // 75: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),             // 76: miruvor.pd.v1.LevelStatus
+	(*RecordsCopy)(nil),             // 77: miruvor.pd.v1.RecordsCopy
+	(*OfferRecordsRequest)(nil),     // 78: miruvor.pd.v1.OfferRecordsRequest
+	(*OfferRecordsResponse)(nil),    // 79: miruvor.pd.v1.OfferRecordsResponse
+	nil,                             // 80: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	nil,                             // 81: miruvor.pd.v1.RouterTraffic.LabelsEntry
+	nil,                             // 82: miruvor.pd.v1.RouterTraffic.RatesEntry
+	nil,                             // 83: miruvor.pd.v1.RecordsCopy.RecordsEntry
+	(*ProcessReport)(nil),           // 84: miruvor.pd.v1.ProcessReport
+	(*metapb.Durability)(nil),       // 85: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),            // 86: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),         // 87: miruvor.meta.v1.BootMark
+	(*metapb.DirectorySummary)(nil), // 88: miruvor.meta.v1.DirectorySummary
+	(*metapb.Store)(nil),            // 89: miruvor.meta.v1.Store
+	(*metapb.DurabilityPlan)(nil),   // 90: miruvor.meta.v1.DurabilityPlan
+	(*metapb.Epoch)(nil),            // 91: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 92: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),            // 93: miruvor.meta.v1.Fence
+	(*EarlyExpiry)(nil),             // 94: miruvor.pd.v1.EarlyExpiry
+	(*Redating)(nil),                // 95: miruvor.pd.v1.Redating
+	(metapb.MajoritySync)(0),        // 96: miruvor.meta.v1.MajoritySync
+	(*KeptCopy)(nil),                // 97: miruvor.pd.v1.KeptCopy
+	(metapb.LeaseStage)(0),          // 98: miruvor.meta.v1.LeaseStage
+	(*VerifyReport)(nil),            // 99: miruvor.pd.v1.VerifyReport
+	(*KeptCall)(nil),                // 100: miruvor.pd.v1.KeptCall
+	(*metapb.Shard)(nil),            // 101: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 102: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 103: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 104: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 105: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 106: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 107: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 108: miruvor.pd.v1.Authentication
+	(*AnswerKeptCallRequest)(nil),   // 109: miruvor.pd.v1.AnswerKeptCallRequest
+	(*AnswerKeptCallResponse)(nil),  // 110: miruvor.pd.v1.AnswerKeptCallResponse
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	6,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	64,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	83,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
-	55,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	84,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	85,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	79,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	86,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
-	76,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	87,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
+	65,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	84,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
+	56,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	85,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	86,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	80,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	87,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	77,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	88,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
 	9,   // 10: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	88,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	89,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	89,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	90,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
 	0,   // 13: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	90,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	91,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	91,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	92,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
 	25,  // 16: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
 	25,  // 17: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	92,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	93,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
 	22,  // 19: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
 	23,  // 20: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
 	19,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
 	21,  // 22: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
 	18,  // 23: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
-	93,  // 24: miruvor.pd.v1.ReplicaReport.early_expiries:type_name -> miruvor.pd.v1.EarlyExpiry
-	94,  // 25: miruvor.pd.v1.ReplicaReport.redating:type_name -> miruvor.pd.v1.Redating
-	95,  // 26: miruvor.pd.v1.ReplicaReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
+	94,  // 24: miruvor.pd.v1.ReplicaReport.early_expiries:type_name -> miruvor.pd.v1.EarlyExpiry
+	95,  // 25: miruvor.pd.v1.ReplicaReport.redating:type_name -> miruvor.pd.v1.Redating
+	96,  // 26: miruvor.pd.v1.ReplicaReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
 	1,   // 27: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
 	20,  // 28: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
 	24,  // 29: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
-	95,  // 30: miruvor.pd.v1.SealReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
-	30,  // 31: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	29,  // 32: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	28,  // 33: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	96,  // 34: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
-	27,  // 35: miruvor.pd.v1.StoreStats.process:type_name -> miruvor.pd.v1.ProcessUsage
-	84,  // 36: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	97,  // 37: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
-	10,  // 38: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	17,  // 39: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	26,  // 40: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	76,  // 41: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	98,  // 42: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	33,  // 43: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	88,  // 44: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	15,  // 45: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	89,  // 46: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	76,  // 47: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	99,  // 48: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
-	100, // 49: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	35,  // 50: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	36,  // 51: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	37,  // 52: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	38,  // 53: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	40,  // 54: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	41,  // 55: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	43,  // 56: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	42,  // 57: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	101, // 58: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	45,  // 59: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	46,  // 60: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	47,  // 61: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	48,  // 62: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	49,  // 63: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	50,  // 64: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	34,  // 65: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	44,  // 66: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
-	92,  // 67: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	39,  // 68: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,   // 69: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	92,  // 70: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	102, // 71: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	90,  // 72: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	91,  // 73: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	51,  // 74: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	51,  // 75: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	52,  // 76: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	88,  // 77: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	55,  // 78: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	103, // 79: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	56,  // 80: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	29,  // 81: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	104, // 82: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	60,  // 83: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	59,  // 84: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
-	58,  // 85: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
-	57,  // 86: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
-	3,   // 87: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
-	80,  // 88: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
-	81,  // 89: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
-	9,   // 90: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	89,  // 91: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	55,  // 92: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	64,  // 93: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	75,  // 94: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	64,  // 95: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	64,  // 96: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	105, // 97: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	106, // 98: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	107, // 99: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	67,  // 100: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	88,  // 101: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	26,  // 102: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	70,  // 103: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	100, // 104: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	52,  // 105: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	72,  // 106: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	71,  // 107: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	17,  // 108: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	4,   // 109: miruvor.pd.v1.RecoverShardResponse.obstacle_kind:type_name -> miruvor.pd.v1.RecoveryObstacle
-	64,  // 110: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	82,  // 111: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	10,  // 112: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	76,  // 113: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	17,  // 114: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	5,   // 115: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	10,  // 116: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	11,  // 117: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	13,  // 118: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	31,  // 119: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	53,  // 120: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	55,  // 121: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	77,  // 122: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	108, // 123: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
-	62,  // 124: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	65,  // 125: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	68,  // 126: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	73,  // 127: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	5,   // 128: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	7,   // 129: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	16,  // 130: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	12,  // 131: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	14,  // 132: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	32,  // 133: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	54,  // 134: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	61,  // 135: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	78,  // 136: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	109, // 137: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
-	63,  // 138: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	66,  // 139: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	69,  // 140: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	74,  // 141: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	7,   // 142: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	129, // [129:143] is the sub-list for method output_type
-	115, // [115:129] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	96,  // 30: miruvor.pd.v1.SealReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
+	31,  // 31: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	30,  // 32: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	29,  // 33: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
+	97,  // 34: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
+	28,  // 35: miruvor.pd.v1.StoreStats.process:type_name -> miruvor.pd.v1.ProcessUsage
+	27,  // 36: miruvor.pd.v1.StoreStats.namespaces:type_name -> miruvor.pd.v1.NamespaceWork
+	85,  // 37: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	98,  // 38: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
+	10,  // 39: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	17,  // 40: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	26,  // 41: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	77,  // 42: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	99,  // 43: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	34,  // 44: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	89,  // 45: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	15,  // 46: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	90,  // 47: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	77,  // 48: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	100, // 49: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
+	101, // 50: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	36,  // 51: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	37,  // 52: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	38,  // 53: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	39,  // 54: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	41,  // 55: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	42,  // 56: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	44,  // 57: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	43,  // 58: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	102, // 59: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	46,  // 60: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	47,  // 61: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	48,  // 62: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	49,  // 63: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	50,  // 64: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	51,  // 65: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	35,  // 66: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	45,  // 67: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
+	93,  // 68: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	40,  // 69: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 70: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	93,  // 71: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	103, // 72: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	91,  // 73: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	92,  // 74: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	52,  // 75: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	52,  // 76: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	53,  // 77: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	89,  // 78: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	56,  // 79: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	104, // 80: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	57,  // 81: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	30,  // 82: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	105, // 83: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	61,  // 84: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	60,  // 85: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
+	59,  // 86: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
+	58,  // 87: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
+	3,   // 88: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
+	81,  // 89: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
+	82,  // 90: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
+	9,   // 91: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	90,  // 92: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	56,  // 93: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	65,  // 94: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	76,  // 95: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	65,  // 96: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	65,  // 97: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	106, // 98: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	107, // 99: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	108, // 100: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	68,  // 101: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	89,  // 102: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	26,  // 103: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	71,  // 104: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	101, // 105: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	53,  // 106: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	73,  // 107: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	72,  // 108: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	17,  // 109: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	4,   // 110: miruvor.pd.v1.RecoverShardResponse.obstacle_kind:type_name -> miruvor.pd.v1.RecoveryObstacle
+	65,  // 111: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	83,  // 112: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	10,  // 113: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	77,  // 114: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	17,  // 115: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	5,   // 116: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	10,  // 117: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	11,  // 118: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	13,  // 119: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	32,  // 120: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	54,  // 121: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	56,  // 122: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	78,  // 123: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	109, // 124: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
+	63,  // 125: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	66,  // 126: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	69,  // 127: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	74,  // 128: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	5,   // 129: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	7,   // 130: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	16,  // 131: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	12,  // 132: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	14,  // 133: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	33,  // 134: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	55,  // 135: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	62,  // 136: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	79,  // 137: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	110, // 138: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
+	64,  // 139: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	67,  // 140: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	70,  // 141: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	75,  // 142: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	7,   // 143: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	130, // [130:144] is the sub-list for method output_type
+	116, // [116:130] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -7414,7 +7506,7 @@ func file_pdpb_pd_proto_init() {
 	file_pdpb_process_proto_init()
 	file_pdpb_time_proto_init()
 	file_pdpb_verify_proto_init()
-	file_pdpb_pd_proto_msgTypes[28].OneofWrappers = []any{
+	file_pdpb_pd_proto_msgTypes[29].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
 		(*Order_Form)(nil),
 		(*Order_Create)(nil),
@@ -7433,15 +7525,15 @@ func file_pdpb_pd_proto_init() {
 		(*Order_Suspend)(nil),
 		(*Order_MakeRoom)(nil),
 	}
-	file_pdpb_pd_proto_msgTypes[38].OneofWrappers = []any{}
-	file_pdpb_pd_proto_msgTypes[62].OneofWrappers = []any{}
+	file_pdpb_pd_proto_msgTypes[39].OneofWrappers = []any{}
+	file_pdpb_pd_proto_msgTypes[63].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   78,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

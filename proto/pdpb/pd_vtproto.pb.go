@@ -91,6 +91,13 @@ func (m *ReplicaReport) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xb0
 	}
+	if m.ExtraWork != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ExtraWork))
+		i--
+		dAtA[i] = 0x7
+		i--
+		dAtA[i] = 0xb0
+	}
 	if m.Frozen {
 		i--
 		if m.Frozen {
@@ -1161,6 +1168,9 @@ func (m *ReplicaReport) SizeVT() (n int) {
 	}
 	if m.Frozen {
 		n += 3
+	}
+	if m.ExtraWork != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.ExtraWork))
 	}
 	if m.TimeAheadS != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.TimeAheadS))
@@ -2514,6 +2524,25 @@ func (m *ReplicaReport) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				}
 			}
 			m.Frozen = bool(v != 0)
+		case 118:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ExtraWork", wireType)
+			}
+			m.ExtraWork = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ExtraWork |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 134:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field TimeAheadS", wireType)

@@ -1,9 +1,9 @@
 package fsm
 
 import (
-	"math"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -11,9 +11,9 @@ import (
 // Cost is the work that applying a command took. It is not part of the stored outcome, because a retry that is
 // answered from the session costs nothing.
 type Cost struct {
-	// Work estimates the command's effort from the bytes that it has processed (C11). Bytes of collections count in
-	// full. Bytes of string values are cheaper to process, so their number is divided by copyDiscount.
-	Work uint32
+	// Work is what the command has taken beyond a small put. It includes deleted keys that were passed, so it may differ
+	// between replicas, and no result may depend on it.
+	Work work.Units
 	// CreatedBytes counts the bytes that the command has generated instead of receiving them from the client. For
 	// example, SetRange generates zeros to pad a string.
 	CreatedBytes uint32
@@ -30,14 +30,16 @@ type Stopwatch interface{ Worked() time.Duration }
 // costMark holds the readings from which a command's [Cost] is measured.
 type costMark struct {
 	work      int
+	changes   int
+	parts     int       // of a batch or a transaction
 	stopwatch Stopwatch // nil if the command is not timed
 	worked    time.Duration
 }
 
 // beginCost starts to measure the cost of a command. Pass its result to Machine.cost.
 func (m *Machine) beginCost(c *command.Command, stopwatch Stopwatch) costMark {
-	m.evaluator.Copied, m.evaluator.Created, m.glancedBytes, m.pauses.offered = 0, 0, 0, false
-	mark := costMark{work: m.evaluator.Work}
+	m.evaluator.Copied, m.evaluator.Created, m.glancedBytes, m.pauses.reports, m.pauses.offered = 0, 0, 0, 0, false
+	mark := costMark{work: m.evaluator.Work, changes: m.bufferedChanges(), parts: len(c.Writes)}
 	if stopwatch != nil && !m.outcomeUnused && !c.OnlyPuts() {
 		mark.stopwatch, mark.worked = stopwatch, stopwatch.Worked()
 	}
@@ -47,12 +49,19 @@ func (m *Machine) beginCost(c *command.Command, stopwatch Stopwatch) costMark {
 // cost returns the cost of the command that has run since beginCost.
 func (m *Machine) cost(mark costMark) Cost {
 	e := &m.evaluator
-	work := int64(e.Work-mark.work-e.Copied) + (int64(e.Copied)+m.glancedBytes)/copyDiscount
-	cost := Cost{Work: uint32(min(work, math.MaxUint32)), CreatedBytes: uint32(e.Created), Long: m.pauses.offered}
+	furtherKeys := max(1, mark.parts, m.bufferedChanges()-mark.changes) - 1
+	cost := Cost{CreatedBytes: uint32(e.Created), Long: m.pauses.offered}
+	cost.Work = work.Units(e.Work-mark.work-e.Copied) + work.Bytes(e.Copied+int(m.glancedBytes)) +
+		work.Units(furtherKeys)*work.Key + work.Units(m.pauses.reports)*engine.MovesPerReport*work.Move
 	if mark.stopwatch != nil {
 		cost.Took = mark.stopwatch.Worked() - mark.worked
 	}
 	return cost
+}
+
+// bufferedChanges counts the records that the next Flush will write or delete.
+func (m *Machine) bufferedChanges() int {
+	return len(m.overlay.written) + len(m.trees.changes) + int(m.feed.trimmed+m.feed.trimmedValues)
 }
 
 // Pauser keeps one shard from blocking others. A state machine calls Pause at intervals while it applies entries,
@@ -78,6 +87,7 @@ type pauses struct {
 	// is set during a command with very many keys.
 	atRecords bool
 	offered   bool // the current command has called the pauser
+	reports   int  // of the current command's iterators
 }
 
 // count keeps a long command from blocking other shards. Call it with each B+tree node or value that is read. It
@@ -125,7 +135,10 @@ func (m *Machine) Search(pauser Pauser, search func(*Machine) error) error {
 func (m *Machine) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	it, err := m.view.Iterate(lower, upper)
 	if err == nil {
-		it.OnProgress(func([]byte) error { return m.pauses.ifDue() })
+		it.OnProgress(func([]byte) error {
+			m.pauses.reports++
+			return m.pauses.ifDue()
+		})
 	}
 	return it, err
 }
