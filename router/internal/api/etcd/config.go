@@ -127,8 +127,6 @@ const (
 	inflightPart, inflightBytes = 16, 16 << 10
 	// maxScanPages bounds the full pages that an etcd scans at once. Shorter ones count in proportion.
 	maxScanPages = 8
-	// scannedWork is what a rate quota counts for a scanned record, as for guard.Caller.ChargeWork.
-	scannedWork = 64
 	// A tenant with at most 1/littlePart of Config.UnreadResponses is neither refused nor disconnected for a shortage.
 	littlePart = 64
 	// The calls of a tenant that wait for admission hold at most 1/waitingPart of calls.Runner.Held.

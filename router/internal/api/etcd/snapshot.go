@@ -107,7 +107,6 @@ func (p pinnedShard) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, e
 
 // scanner reads one page at a time, within the tenant's window and at the pace of its quotas.
 func (p pinnedShard) scanner(ctx context.Context, sp *space) etcdfile.Scan {
-	caller := guard.From(ctx)
 	return func(start, end []byte, visit func(key, value []byte) error) error {
 		for bytes.Compare(start, end) < 0 {
 			ask := &kvpb.ScanPageRequest{Start: start, End: end, Limit: maxPageKeys, MaxBytes: maxPageBytes}
@@ -116,7 +115,6 @@ func (p pinnedShard) scanner(ctx context.Context, sp *space) etcdfile.Scan {
 				return err
 			}
 			page := response.GetScanPage()
-			caller.ChargeWork(scannedWork * len(page.Records))
 			for _, record := range page.Records {
 				if err := visit(record.Key, record.Value); err != nil {
 					return err

@@ -12,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	core "github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -192,12 +191,9 @@ func (s *space) scan(ctx context.Context, start, end []byte, limit, maxBytes int
 	return s.scanPage(ctx, &kvpb.ScanPageRequest{Start: start, End: end, Limit: uint32(limit), MaxBytes: uint32(maxBytes)})
 }
 
-// scanPage counts the records that the store has read towards the caller's rate, because a count returns none.
 func (s *space) scanPage(ctx context.Context, ask *kvpb.ScanPageRequest) (*kvpb.ScanPageResponse, error) {
 	response, err := s.scans.do(ctx, int(ask.Limit), s.cluster, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
-	page := response.GetScanPage()
-	guard.From(ctx).ChargeWork(scannedWork * max(len(page.GetRecords()), int(page.GetEtcd().GetVisited())))
-	return page, err
+	return response.GetScanPage(), err
 }
 
 // checkHead decodes the head's record after a linearizable read. If "current" is false, any jump that was due has now

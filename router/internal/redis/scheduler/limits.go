@@ -1,6 +1,10 @@
 package scheduler
 
-import "time"
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/internal/work"
+)
 
 // These limits say how many jobs a router accepts, and how many run at once (scheduler.go).
 const (
@@ -31,7 +35,7 @@ const (
 	// MinChargedWork is how much work a job must do before its running time counts against its user's quota. It equals
 	// about a millisecond of computing. A smaller job can be slow only because it waits for a core, and the user should
 	// not pay for waiting.
-	MinChargedWork = 64 << 10
+	MinChargedWork = int(work.Millisecond)
 	// paceWork is how much each call of Pacer.Pace adds to a job's work. It stands for a tenth of a millisecond of
 	// computing, the usual time between two calls.
 	paceWork = MinChargedWork / 10

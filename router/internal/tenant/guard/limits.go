@@ -41,15 +41,8 @@ const (
 // label stays.
 const throttledFor = 10 * time.Second
 
-// An expensive request, such as a long script, counts several times against rate quotas. Each full unitTime of
-// computation counts as one more request and unitBytes more bytes. Less than one unitTime costs nothing extra.
-const (
-	unitTime = time.Millisecond
-	// unitWork is roughly the work that a store does in a millisecond. Stores report each request's work in bytes
-	// processed (C11). Against rate quotas, each full unitWork counts as one extra request and unitBytes extra bytes.
-	unitWork  = 64 << 10
-	unitBytes = 1 << 10
-)
+// bytesPerMillisecond is what a millisecond of work counts against a quota of bytes, so that such a quota alone limits work too.
+const bytesPerMillisecond = 1 << 10
 
 // Routers divide the quotas on rates and on watches among themselves, by reporting their usage to each other. These
 // constants control those reports.

@@ -189,11 +189,12 @@ func (c *Caller) ChargeMore(requests, bytes int) {
 	}
 }
 
-// Pace waits while the caller is over a quota of bytes per second. A running scan calls it, so that the quota slows
+// Pace waits while the caller is over a rate quota. A running scan calls it, so that the quota slows
 // the scan down instead of ending it with an error.
 func (c *Caller) Pace(ctx context.Context) {
 	for _, a := range c.current().accounts {
-		if debt := a.bytes.debt(c.guard.uptime()); debt > 0 {
+		now := c.guard.uptime()
+		if debt := max(a.bytes.debt(now), a.requests.debt(now)); debt > 0 {
 			select {
 			case <-time.After(debt):
 			case <-ctx.Done():

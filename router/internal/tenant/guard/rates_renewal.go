@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -37,9 +38,9 @@ func (c *Caller) MayRenew() bool {
 }
 
 // ChargeRenewal counts a renewal that has ended: the bytes of its request and response, and the work that the store has reported.
-func (c *Caller) ChargeRenewal(bytes, work int) {
+func (c *Caller) ChargeRenewal(bytes, units int) {
 	if b := c.knownRenewals(); b != nil {
-		b.spend(c.guard.uptime(), int64(bytes+work-work%unitWork))
+		b.spend(c.guard.uptime(), int64(bytes+units-units%int(work.Millisecond)))
 	}
 }
 

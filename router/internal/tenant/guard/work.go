@@ -1,17 +1,22 @@
 package guard
 
-import "time"
+import (
+	"time"
 
-// ChargeWork makes an expensive request use up more of the caller's rate quotas. "work" is the request's cost, as
-// reported by a store. ChargeWork never blocks or refuses.
-func (c *Caller) ChargeWork(work int) { c.chargeUnits(work / unitWork) }
+	"github.com/miruvor/miruvor/internal/work"
+)
 
-// ChargeTime makes an expensive call, such as a script, use up more of the caller's rate quotas. The argument is the
-// time that the router has spent computing. ChargeTime never blocks or refuses.
-func (c *Caller) ChargeTime(computed time.Duration) { c.chargeUnits(int(computed / unitTime)) }
+// ChargeWork counts a call's work, as stores have reported it in [work.Units], against the caller's rate quotas. Each
+// full [work.Millisecond] is one more request. ChargeWork never blocks or refuses.
+func (c *Caller) ChargeWork(units int) { c.chargeMilliseconds(units / int(work.Millisecond)) }
 
-func (c *Caller) chargeUnits(units int) {
-	if units > 0 {
-		c.ChargeMore(units, units*unitBytes)
+// ChargeTime is like [Caller.ChargeWork] for the time that the router has computed, as for a script.
+func (c *Caller) ChargeTime(computed time.Duration) {
+	c.chargeMilliseconds(int(computed.Milliseconds()))
+}
+
+func (c *Caller) chargeMilliseconds(n int) {
+	if n > 0 {
+		c.ChargeMore(n, n*bytesPerMillisecond)
 	}
 }
