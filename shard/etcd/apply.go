@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 
@@ -49,7 +50,7 @@ type Record struct {
 }
 
 // Apply runs a command from [DecodeCommand] on the etcd whose head has the given key. The caller must keep all writes,
-// even after a refusal, because they are then those of a jump or a skip.
+// even after a refusal, because they are then those of a jump, a skip or a step of divided work.
 func Apply(records Records, headKey []byte, c *Command) (Outcome, error) {
 	prefix, ok := PrefixOf(headKey)
 	if !ok || !prefix.IsHead(headKey) {
@@ -84,11 +85,11 @@ func refusalOf(err error) (Refusal, bool) {
 // Reap handles a timer that has expired, in place of its deletion. The key must pass [IsTimer]. graceMs is what is left of
 // the grace period after the shard's last interruption (E11).
 //
-// If "more" is true, the timer has been set to the next millisecond, and the leader should reap it again soon.
+// If "more" is true, a timer is due within a millisecond, and the leader should reap again soon.
 func Reap(records Records, timerKey []byte, graceMs uint64) (more bool, err error) {
 	prefix, _ := PrefixOf(timerKey)
 	id, _ := prefix.idOf(timerKey, timerTag)
-	m := machine{records: records, prefix: prefix, headKey: prefix.Head(), nowMs: records.Now()}
+	m := machine{records: records, prefix: prefix, headKey: prefix.Head(), nowMs: records.Now(), isTimer: true}
 	stamped, err := m.loadHead()
 	if _, refused := refusalOf(err); err != nil && !refused {
 		return false, err
@@ -99,15 +100,21 @@ func Reap(records Records, timerKey []byte, graceMs uint64) (more bool, err erro
 	case records.ReadOnly():
 		return false, m.setTimer(id, grace.MinMs, Timer{})
 	}
-	if err := m.skipIfDue(); err != nil {
-		return false, err
+	if m.head.Divided {
+		more, err = m.advanceIfOverdue()
+	}
+	if err == nil && !m.head.Divided {
+		err = m.skipIfDue()
 	}
 	switch {
+	case err != nil:
 	case m.head.Era != m.stored.Era: // It has jumped instead, which sets the timers again.
+	case more: // The timer of a lease stays due.
 	case id == 0:
 		more, err = m.step()
 	default:
 		err = m.expire(id, graceMs)
+		more = m.head.Divided && !m.stored.Divided
 	}
 	if err != nil {
 		return false, err
@@ -116,7 +123,7 @@ func Reap(records Records, timerKey []byte, graceMs uint64) (more bool, err erro
 }
 
 // machine is the state of one call of [Apply] or [Reap]. Its methods return a [Refusal] as an error, and do so before
-// they write a record or change the head.
+// they write a record or change the head. Only a step of divided work may have done both.
 type machine struct {
 	records Records
 	prefix  Prefix
@@ -124,8 +131,9 @@ type machine struct {
 	nowMs   uint64
 	// head is written at the end if it differs from stored.
 	head, stored Head
-	// work is what the command has read so far, to be compared with maxWork.
-	work int
+	// work is what the command has read so far, to be compared with maxWork. The present step ends when it reaches stepEnd.
+	work, stepEnd int
+	isTimer       bool
 }
 
 // open loads or creates the head, and jumps or skips if revisions may have been lost.
@@ -137,7 +145,14 @@ func (m *machine) open(c *Command) error {
 	case err != nil:
 		return err
 	}
-	switch lost, err := m.hasLost(c.Seen); {
+	lost, err := m.hasLost(c.Seen)
+	if err == nil && m.head.Divided && (lost || !stamped || c.Kind == Jump || m.skipIsDue()) {
+		// The changes so far lie at the next revision, so passing that would show a part of them.
+		if err = m.conclude(); err == nil && m.head.Divided {
+			err = Unfinished
+		}
+	}
+	switch {
 	case err != nil:
 		return err
 	case lost:
@@ -159,6 +174,9 @@ func (m *machine) loadHead() (stamped bool, err error) {
 	head, err := DecodeHead(r.Value)
 	if err != nil {
 		return false, err
+	}
+	if head.Divided && !m.divides() { // It comes from a backup, and the last release cannot decode it.
+		return false, Damaged
 	}
 	m.head, m.stored = head, head
 	return head.Stamp == Stamp{r.Version, m.records.Recoveries()}, nil
@@ -235,8 +253,14 @@ func revisionAt(ms uint64) int64 {
 }
 
 func (m *machine) run(c *Command) (Outcome, error) {
+	if err := m.admit(c); err != nil {
+		return Outcome{}, err
+	}
 	switch c.Kind {
-	case Nothing, Create, Jump:
+	case Nothing:
+		pending, err := m.advanceWrites()
+		return Outcome{Pending: pending}, err
+	case Create, Jump:
 		return Outcome{}, nil
 	case Transact:
 		return m.transact(&c.Txn)
@@ -289,16 +313,21 @@ func (m *machine) value(e *Entry) ([]byte, error) {
 }
 
 // visitKeys visits the stored entries of the existing keys in a span, and counts the work. The key is valid only during
-// the visit.
-func (m *machine) visitKeys(s Span, visit func(key []byte, e *Entry) (more bool, err error)) error {
+// the visit. If the step ends first, the result is the next key, which is never that of the first record.
+func (m *machine) visitKeys(s Span, visit func(key []byte, e *Entry) (more bool, err error)) (next []byte, _ error) {
 	if err := m.spend(seekWork); err != nil {
-		return err
+		return nil, err
 	}
 	var e Entry
 	var failure error
+	before := m.work
 	start, end := m.prefix.Entries(s)
 	err := m.records.Walk(start, end, func(record, value []byte) bool {
 		key, more := m.prefix.KeyOfEntry(record), true
+		if m.stepIsOver() && m.work > before {
+			next = bytes.Clone(key)
+			return false
+		}
 		e, failure = DecodeEntry(value)
 		failure = cmp.Or(failure, m.spend(visitWork+len(key)+len(value)))
 		if failure == nil && e.Exists() {
@@ -306,5 +335,5 @@ func (m *machine) visitKeys(s Span, visit func(key []byte, e *Entry) (more bool,
 		}
 		return more && failure == nil
 	})
-	return cmp.Or(err, failure)
+	return next, cmp.Or(err, failure)
 }

@@ -40,7 +40,8 @@ func (s Seen) IsLost(h *Head, skips Skips) bool {
 type Kind uint8
 
 const (
-	// Nothing only checks the stamp, and jumps or skips if that is due. Every other kind does so first.
+	// Nothing checks the stamp, and jumps or skips if that is due. Every other kind does so first. Nothing also takes the
+	// next step of divided writes.
 	Nothing Kind = iota
 	// Create writes the first head. If there is one already, it is like Nothing.
 	Create

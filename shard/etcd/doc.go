@@ -11,6 +11,7 @@
 //	the outcome, and where a Txn's reads are     outcome.go
 //	the stamp and the jump; the skip             apply.go; skips.go
 //	comparisons, puts and deletions              txn.go, revision.go
+//	work that needs several entries              divided.go, divided_survey.go, divided_writes.go
 //	the entries of deleted keys                  deleted.go
 //	what a store reads for a range or a count    scan.go
 //	leases and their timers                      lease.go

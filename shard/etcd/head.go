@@ -29,6 +29,8 @@ type Head struct {
 	Jumps uint64
 	// Ahead says that the latest jump or skip has gone beyond the clock (E4).
 	Ahead bool
+	// Divided says that a Txn or a revocation is under way in steps (E21). Changes may then lie above Revision.
+	Divided bool
 
 	// TimerMs is when the timer of lease 0 is due, or zero if it is not set.
 	TimerMs uint64
@@ -81,7 +83,7 @@ func (h *Head) Encode() []byte {
 	for _, n := range [...]uint64{h.RipeningMs, h.HistoryMs, h.Stamp.Version, h.Stamp.Recoveries, h.Era, h.Jumps, h.TimerMs, h.StepWork, h.NextRestart} {
 		e.uint(n)
 	}
-	e.flags(h.Ahead)
+	e.flags(h.Ahead, h.Divided)
 	return e
 }
 
@@ -94,7 +96,7 @@ func DecodeHead(b []byte) (Head, error) {
 		Stamp: Stamp{Version: d.uint(), Recoveries: d.uint()}, Era: d.uint(), Jumps: d.uint(),
 		TimerMs: d.uint(), StepWork: d.upTo(maxStepWork), NextRestart: d.uint(),
 	}
-	d.flags(&h.Ahead)
+	d.flags(&h.Ahead, &h.Divided)
 	d.require(h.Revision >= 1 && -1 <= h.Floor && h.Floor <= h.Revision && h.HistoryMs >= MinHistoryMs)
 	d.require(max(h.Horizon, h.Ripening) <= max(h.Floor, 0) && !After(h.Horizon).Before(h.Trimmed))
 	d.require(h.Ripening == 0 || h.Ripening > h.Horizon)

@@ -27,10 +27,15 @@ func (m *machine) setHistory(ms uint64) error {
 }
 
 // noteChanges arranges for new changes to be trimmed one day. While steps are behind, the next one gets twice the work that
-// the changes will cause, so writers cannot outrun trimming (E8).
+// the changes will cause, so writers cannot outrun trimming (E8). The writer that doubles that step takes it at once, so no
+// entry does much more than its own commands have caused.
 func (m *machine) noteChanges(work int) error {
 	if m.head.StepWork != 0 {
 		m.head.StepWork = min(m.head.StepWork+2*uint64(work), maxStepWork)
+	}
+	if int(m.head.StepWork) >= 2*minStepWork.Get() && m.divides() {
+		_, err := m.step()
+		return err
 	}
 	return m.schedule(m.head.HistoryMs)
 }

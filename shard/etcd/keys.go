@@ -61,6 +61,8 @@ const (
 	deletedTag    = 'd'
 	entryTag      = 'k'
 	leaseTag      = 'l'
+	operationsTag = 'o'
+	progressTag   = 'p'
 	changeTag     = 'r'
 	skipsTag      = 's'
 	timerTag      = 't'
@@ -83,6 +85,12 @@ func (p Prefix) Head() []byte { return append(p.key(changeTag, 1), headMark) }
 
 // Skips returns the key of the [Skips].
 func (p Prefix) Skips() []byte { return p.key(skipsTag, 0) }
+
+// Progress returns the key of the record that says how far the latest divided work has come.
+func (p Prefix) Progress() []byte { return p.key(progressTag, 0) }
+
+// Operations returns the key of the record with the operations that a divided Txn is writing.
+func (p Prefix) Operations() []byte { return p.key(operationsTag, 0) }
 
 // Entry returns the key of a key's [Entry]. A key that is too long to exist is cut, to a length at which it still cannot
 // exist and keeps its order among those that can.

@@ -121,29 +121,19 @@ func (m *machine) renew(id int64) (Outcome, error) {
 // revoke deletes a lease, and its keys in their order and in one revision.
 func (m *machine) revoke(id int64) (Outcome, error) {
 	r := m.nextRevision()
-	if _, err := r.lease(id); err != nil {
-		return Outcome{}, err
-	}
-	var keys [][]byte
-	start, end := m.prefix.Attachments(id)
-	err := m.records.Walk(start, end, func(record, _ []byte) bool {
-		keys = append(keys, bytes.Clone(m.prefix.KeyOfAttachment(record)))
-		return len(keys) <= MaxKeys
-	})
+	l, err := r.lease(id)
 	if err != nil {
 		return Outcome{}, err
 	}
-	for _, key := range keys {
-		was, err := m.entry(key)
-		if err != nil {
-			return Outcome{}, err
-		}
-		if was.Lease != id {
-			return Outcome{}, Damaged
-		}
-		if err := r.delete(key, &was); err != nil {
-			return Outcome{}, err
-		}
+	if m.exceedsStep(l.Keys) {
+		return m.beginRevocation(id, l.Keys)
+	}
+	keys, err := m.attached(id, nil, MaxKeys)
+	if err != nil {
+		return Outcome{}, err
+	}
+	if err := r.deleteAttached(id, keys); err != nil {
+		return Outcome{}, err
 	}
 	r.forget(id)
 	if err := r.commit(); err != nil {
@@ -153,6 +143,32 @@ func (m *machine) revoke(id int64) (Outcome, error) {
 		return Outcome{}, err
 	}
 	return Outcome{Deleted: []uint32{uint32(len(keys))}}, m.records.Delete(m.prefix.Timer(id))
+}
+
+// attached returns the keys of a lease from one on, up to one more than "most".
+func (m *machine) attached(id int64, from []byte, most int) (keys [][]byte, err error) {
+	_, end := m.prefix.Attachments(id)
+	err = m.records.Walk(m.prefix.Attachment(id, from), end, func(record, _ []byte) bool {
+		keys = append(keys, bytes.Clone(m.prefix.KeyOfAttachment(record)))
+		return len(keys) <= most
+	})
+	return keys, err
+}
+
+func (r *revision) deleteAttached(id int64, keys [][]byte) error {
+	for _, key := range keys {
+		was, err := r.m.entry(key)
+		if err != nil {
+			return err
+		}
+		if was.Lease != id {
+			return Damaged
+		}
+		if err := r.delete(key, &was); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // expire handles the timer of a lease (E9).
@@ -169,8 +185,13 @@ func (m *machine) expire(id int64, graceMs uint64) error {
 		_, err = m.renew(id)
 	case afterMs > 0:
 		err = m.setTimer(id, afterMs, Timer{Extensions: t.Extensions + 1})
+	case m.head.Divided:
+		err = Busy
 	default:
 		_, err = m.revoke(id)
+	}
+	if errors.Is(err, Busy) {
+		return m.setTimer(id, postponeMs, t)
 	}
 	if _, refused := refusalOf(err); refused { // Trying again would not help, and a restore restarts the timer.
 		return m.records.Delete(m.prefix.Timer(id))

@@ -21,7 +21,7 @@ const (
 	MaxDepth = 256
 )
 
-// These limits bound the time for which one command occupies a replica.
+// These limits bound the time for which one command occupies its etcd, and below level 16 its shard.
 const (
 	// MaxKeys and MaxKeyBytes bound the keys that one command deletes, and thus also the keys of a lease.
 	MaxKeys     = 100_000
@@ -31,6 +31,24 @@ const (
 	maxWork   = 128 << 20
 	visitWork = 64
 	seekWork  = 2 << 10
+)
+
+// These sizes bound one step of divided work (E21). Either takes about 10 ms.
+var (
+	// stepWork is counted as maxWork is, and covers about 8,000 short keys.
+	stepWork    = threshold.Size{Normal: 1 << 20, Tiny: seekWork + 2*visitWork}
+	stepChanges = threshold.Size{Normal: 512, Tiny: 2}
+)
+
+// These values apply to the time between the steps.
+const (
+	// takeoverMs is how long the sender of divided work may be silent. Its survey then lapses, or a timer continues its writes.
+	takeoverMs = 2000
+	// No divided work begins for 1/restPart of the time that the last has taken (E23).
+	restPart  = 4
+	maxRestMs = 1000
+	// postponeMs is how long an expired lease waits for divided work, before it tries again.
+	postponeMs = 100
 )
 
 // These values apply to leases.
@@ -54,7 +72,7 @@ const (
 	agingPauseMs = 10_000
 	// changeWork is what a step of trimming counts for a change, in addition to the bytes of its values.
 	changeWork = 4 << 10
-	// maxStepWork bounds a step that has to keep up with writers.
+	// maxStepWork bounds a step that has to keep up with writers, which only grows so far below level 16.
 	maxStepWork = 128 << 20
 )
 

@@ -154,10 +154,15 @@ func TestAFaultOfTheStoreIsReturnedAndTheWorkResumes(t *testing.T) {
 		if c.Kind == etcd.Nothing {
 			s.recoveries++
 		}
-		failEachCall(func() error {
-			_, err := etcd.Apply(s, prefix.Head(), &c)
-			return err
-		})
+		for out := (etcd.Outcome{Refusal: etcd.Unfinished}); out.Refusal == etcd.Unfinished || out.Pending; {
+			if out.Pending {
+				c = etcd.Command{}
+			}
+			failEachCall(func() (err error) {
+				out, err = etcd.Apply(s, prefix.Head(), &c)
+				return err
+			})
+		}
 	}
 	for key, dueMs := s.nextTimer(); key != ""; key, dueMs = s.nextTimer() {
 		s.nowMs = dueMs
@@ -166,7 +171,7 @@ func TestAFaultOfTheStoreIsReturnedAndTheWorkResumes(t *testing.T) {
 			return err
 		})
 	}
-	if got, want := (&conversation{shard: s}).list(), "d/a k/e r5.0 r86400000001.0"; got != want {
+	if got, want := (&conversation{shard: s}).list(), "d/a k/e p r5.0 r86400000001.0"; got != want {
 		t.Errorf("the records are %s, want %s", got, want)
 	}
 }
@@ -202,9 +207,11 @@ func (s *shard) fill(keys, keyBytes int, lease int64) {
 
 func (s *shard) expectRefusal(c etcd.Command, want etcd.Refusal) {
 	s.t.Helper()
-	s.writes = 0
-	if got := s.send(c).Refusal; got != want || s.writes > 0 {
-		s.t.Errorf("the refusal is %q after %d writes, want %q", got, s.writes, want)
+	next := etcd.After(s.head().Revision)
+	before, _ := s.change(next)
+	got := s.send(c).Refusal
+	if after, _ := s.change(next); got != want || after.At != before.At {
+		s.t.Errorf("the refusal is %q with the change %v, want %q", got, after.At, want)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 // Outcome is the result of a [Command]. It holds no keys or values, so it fits a session. [Txn.Steps] says where the
 // router finds those.
 type Outcome struct {
-	// Refusal is zero if the command has run. Otherwise it has changed nothing, apart from a jump or a skip.
+	// Refusal is zero if the command has run. Otherwise it has changed nothing, apart from a jump, a skip or a step.
 	Refusal Refusal
 	// Revision is the etcd's revision after the command, even after a refusal. It is zero without a readable head.
 	Revision int64
@@ -18,6 +18,9 @@ type Outcome struct {
 	Branches []bool
 	// Deleted has the number of keys for each Delete that has run, or for a Revoke.
 	Deleted []uint32
+	// Pending says that the command has taken a step of the revision after Revision, and that further steps must follow.
+	// The sender of a Txn or Revoke must not report it before the empty command returns that revision (E21).
+	Pending bool
 }
 
 // Encode returns the bytes of the reply.
@@ -34,6 +37,9 @@ func (o *Outcome) Encode() []byte {
 	for _, n := range o.Deleted {
 		e.uint(uint64(n))
 	}
+	if o.Pending {
+		e.flags(true)
+	}
 	return e
 }
 
@@ -46,6 +52,9 @@ func DecodeOutcome(b []byte) (Outcome, error) {
 	}
 	for range d.count(MaxOps) {
 		o.Deleted = append(o.Deleted, uint32(d.upTo(MaxKeys)))
+	}
+	if o.Pending = len(d.rest) > 0; o.Pending {
+		d.require(d.uint() == 1)
 	}
 	return o, d.finish("an outcome")
 }
@@ -80,6 +89,13 @@ const (
 
 	// TooMuchCopied exists from level.EtcdCopies on.
 	TooMuchCopied
+
+	// The following refusals exist from level.DividedEtcds on. No client sees them.
+
+	// Unfinished asks for the same command again at once, which takes the next step.
+	Unfinished
+	// Busy asks for it again after the divided work of another.
+	Busy
 	refusals
 )
 
@@ -105,6 +121,8 @@ var refusalTexts = [refusals]string{
 	TTLTooLarge:    "the TTL is above 9,000,000,000 seconds; use a shorter one",
 	BadHistory:     "the length of the history must be between a second and ten years",
 	TooMuchCopied:  "the puts that keep their values would store more than 16 MiB again; divide the transaction",
+	Unfinished:     "the request needs further steps; send it again",
+	Busy:           "the etcd is busy with a long request; try again in a moment",
 }
 
 // Error names the cause and the remedy.

@@ -118,7 +118,19 @@ func (w *world) run(c etcd.Command) {
 		return
 	}
 	records, era := maps.Clone(w.records), w.head().Era
+	divided := false
+	w.betweenSteps = func() {
+		divided = true
+		if got, _ := w.read(allKeys, etcd.After(w.head().Revision), nil); !slices.Equal(got, w.model.keys.describe(allKeys)) {
+			w.t.Fatalf("between two steps of %+v, a read gets %v", c, got)
+		}
+	}
 	out := w.send(c)
+	w.betweenSteps = nil
+	divided = divided || records[string(prefix.Progress())].Version != w.records[string(prefix.Progress())].Version
+	if w.level >= level.DividedEtcds { // A command may also take a step of the history.
+		defer func() { w.model.floor = max(w.model.floor, w.head().Floor) }()
+	}
 	switch head := w.head(); {
 	case w.wrongStamp:
 		if head.Horizon <= w.highest || head.Era == era || head.Holds(etcd.After(w.highest)) {
@@ -126,7 +138,7 @@ func (w *world) run(c etcd.Command) {
 		}
 		w.model.jump(head.Horizon)
 		w.wrongStamp = false
-	case out.Refusal != 0 && !sameRecords(records, w.records):
+	case out.Refusal != 0 && !divided && !sameRecords(records, w.records):
 		w.t.Fatalf("the refusal %q has changed records", out.Refusal)
 	}
 	next := w.model.clone()
@@ -170,6 +182,9 @@ func (w *world) reapSome() {
 		if !w.reapNext(until) {
 			w.nowMs = max(w.nowMs, until)
 			return
+		}
+		for w.head().Divided {
+			w.must(etcd.Command{})
 		}
 		for id := range w.model.leases {
 			if _, ok := w.records[string(prefix.Lease(id))]; !ok {
@@ -256,12 +271,13 @@ func (w *world) checkLeases() {
 	}
 }
 
-// checkNothingLeaks leaves the etcd alone. Only the head, and an entry and a change for each key, may remain.
+// checkNothingLeaks leaves the etcd alone. Only the head, the progress, and an entry and a change for each key, may remain.
 func (w *world) checkNothingLeaks() {
 	w.run(etcd.Command{})
 	w.wait(hour) // the leases expire
 	w.must(transact(put("last", nil, 0)))
 	w.wait(hour + 3*minute)
+	delete(w.records, string(prefix.Progress()))
 	live, _ := w.read(allKeys, etcd.After(w.head().Revision), nil)
 	unleased := slices.DeleteFunc(w.model.keys.in(allKeys), func(c etcd.Change) bool { return c.Lease != 0 })
 	if len(live) != len(unleased)+1 || len(w.records) != 1+2*len(live) {

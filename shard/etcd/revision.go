@@ -7,7 +7,9 @@ import (
 
 // revision collects the changes of a Txn or revocation. It writes nothing before commit, which cannot be refused (E2).
 type revision struct {
-	m       *machine
+	m *machine
+	// first is the position of the first change. Only a step of divided writes begins within a revision.
+	first   Position
 	changes []pendingChange
 	// index has the latest change of each key in changes[:indexed]. Only a lookup extends it, so one write builds none.
 	index   map[string]int
@@ -32,7 +34,7 @@ type pendingLease struct {
 	latest, stored Lease
 }
 
-func (m *machine) nextRevision() revision { return revision{m: m} }
+func (m *machine) nextRevision() revision { return revision{m: m, first: After(m.head.Revision)} }
 
 // stored returns a key's `k` record from before this revision, or the zero entry.
 func (r *revision) stored(key []byte) (Entry, error) {
@@ -103,17 +105,25 @@ func (r *revision) put(key []byte, was *Entry, value []byte, lease int64) error 
 }
 
 func (r *revision) delete(key []byte, was *Entry) error {
+	if err := r.checkDeleted(1, len(key)); err != nil {
+		return err
+	}
 	r.deleted++
 	r.deletedBytes += len(key)
-	if r.deleted > MaxKeys || r.deletedBytes > MaxKeyBytes {
-		return TooManyKeys
-	}
 	e := was.successor(r.position())
 	return r.add(key, was, &e, nil)
 }
 
+// checkDeleted refuses to delete so many further keys.
+func (r *revision) checkDeleted(keys, keyBytes int) error {
+	if r.deleted+keys > MaxKeys || r.deletedBytes+keyBytes > MaxKeyBytes {
+		return TooManyKeys
+	}
+	return nil
+}
+
 func (r *revision) position() Position {
-	return Position{r.m.head.Revision + 1, uint32(len(r.changes))}
+	return Position{r.first.Revision, r.first.Sub + uint32(len(r.changes))}
 }
 
 func (r *revision) add(key []byte, was, e *Entry, value []byte) error {
@@ -159,23 +169,33 @@ func (r *revision) commit() error {
 	if len(r.changes) == 0 {
 		return nil
 	}
-	m, work := r.m, 0
+	if err := r.store(); err != nil {
+		return err
+	}
+	work := 0
+	for i := range r.changes {
+		work += r.changes[i].work()
+	}
+	r.m.head.Revision++
+	return r.m.noteChanges(work)
+}
+
+// store writes the changes, and leaves the head alone.
+func (r *revision) store() error {
 	for i := range r.changes {
 		if err := r.write(&r.changes[i]); err != nil {
 			return err
 		}
-		work += r.changes[i].work()
 	}
 	for _, l := range r.leases {
 		if l.latest == l.stored {
 			continue
 		}
-		if err := m.records.Put(m.prefix.Lease(l.id), l.latest.Encode()); err != nil {
+		if err := r.m.records.Put(r.m.prefix.Lease(l.id), l.latest.Encode()); err != nil {
 			return err
 		}
 	}
-	m.head.Revision++
-	return m.noteChanges(work)
+	return nil
 }
 
 func (r *revision) write(c *pendingChange) error {

@@ -38,6 +38,10 @@ type shard struct {
 	reads, writes int
 	// walked counts the records of all walks.
 	walked int
+	// largest is the most that one command or timer has read and written, with a tenth for each record of a walk.
+	largest int
+	// betweenSteps, if set, runs while a command is divided.
+	betweenSteps func()
 	// failIn makes the call with this number fail, if it is positive.
 	failIn int
 }
@@ -90,7 +94,7 @@ func (s *shard) Walk(start, end []byte, visit func(key, value []byte) bool) erro
 }
 
 func (s *shard) scan(start, end []byte, visit func(string, etcd.Record) bool) {
-	for _, tag := range []byte("adklrst") {
+	for _, tag := range []byte("adkloprst") {
 		keys := s.sorted[tag]
 		at, _ := slices.BinarySearch(keys, string(start))
 		for ; at < len(keys) && keys[at] < string(end); at++ {
@@ -142,9 +146,40 @@ func (s *shard) Level() level.Level  { return s.level }
 func (s *shard) Now() uint64         { return s.nowMs }
 func (s *shard) ReadOnly() bool      { return s.readOnly }
 
-// send takes a command and its outcome through their encodings, as a router does.
+// measure notes the size of the entry that runs until its result is called.
+func (s *shard) measure() (end func()) {
+	touched := func() int { return s.reads + s.writes + s.walked/10 }
+	before := touched()
+	return func() { s.largest = max(s.largest, touched()-before) }
+}
+
+// send takes all steps of a command, as a router does.
 func (s *shard) send(c etcd.Command) etcd.Outcome {
 	s.t.Helper()
+	step := func(c etcd.Command) etcd.Outcome {
+		if s.betweenSteps != nil {
+			s.betweenSteps()
+		}
+		return s.sendOnce(c)
+	}
+	out := s.sendOnce(c)
+	for out.Refusal == etcd.Unfinished || (out.Refusal == etcd.Busy && !s.head().Divided) {
+		if out.Refusal == etcd.Busy {
+			s.nowMs++
+		}
+		out = step(c)
+	}
+	for out.Pending {
+		next := step(etcd.Command{})
+		out.Refusal, out.Revision, out.Pending = next.Refusal, next.Revision, next.Pending
+	}
+	return out
+}
+
+// sendOnce takes a command and its outcome through their encodings.
+func (s *shard) sendOnce(c etcd.Command) etcd.Outcome {
+	s.t.Helper()
+	defer s.measure()()
 	if why, ok := errors.AsType[etcd.Refusal](c.Validate()); ok {
 		return etcd.Outcome{Refusal: why}
 	}
@@ -201,6 +236,7 @@ func (s *shard) reapNext(byMs uint64) bool {
 		return false
 	}
 	s.nowMs = max(s.nowMs, dueMs)
+	defer s.measure()()
 	must(etcd.Reap(s, []byte(key), 0))
 	return true
 }

@@ -76,7 +76,7 @@ func DecodeSkips(b []byte) (Skips, error) {
 // and the timers, because most cold starts lose nothing. It needs a head with the right stamp.
 func (m *machine) skipIfDue() error {
 	h, coldStart := &m.head, m.records.ColdStart()
-	if h.Stamp.Version > coldStart || m.records.ReadOnly() {
+	if !m.skipIsDue() {
 		return nil
 	}
 	skips, err := m.skips()
@@ -95,6 +95,10 @@ func (m *machine) skipIfDue() error {
 	h.Revision = next.To
 	h.Jumps++
 	return m.records.Put(m.prefix.Skips(), skips.with(next, h.Horizon).Encode())
+}
+
+func (m *machine) skipIsDue() bool {
+	return m.head.Stamp.Version <= m.records.ColdStart() && !m.records.ReadOnly()
 }
 
 // hasLost reports whether the sender of a command has reported a revision that this history lacks.

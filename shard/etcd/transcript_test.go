@@ -159,6 +159,8 @@ func nameOf(record string) string {
 		return "head"
 	case 's':
 		return "skips"
+	case 'o', 'p':
+		return string(tag)
 	case 'd', 'k':
 		return string(tag) + "/" + rest
 	case 'a':

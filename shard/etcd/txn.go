@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/level"
@@ -10,22 +11,18 @@ import (
 // maxCopiedBytes bounds the values that the puts of a Txn keep, and thus store again. Changing it needs a new feature level.
 const maxCopiedBytes = 4 * MaxCommandBytes
 
-// transact runs a Txn in etcd's three passes: all comparisons, then the checks of the chosen operations, and then the
-// operations. The first two see the keys as they were before the Txn.
+// transact runs a Txn at once if it fits one step. The attempt writes nothing before it knows.
 func (m *machine) transact(t *Txn) (Outcome, error) {
+	if m.head.Divided {
+		return m.survey(t)
+	}
+	m.beginStep()
 	x := transaction{revision: m.nextRevision()}
-	if err := x.choose(t); err != nil {
+	switch err := x.run(t); {
+	case errors.Is(err, Unfinished):
+		return m.survey(t)
+	case err != nil:
 		return Outcome{}, err
-	}
-	for _, op := range x.ops {
-		if err := x.check(op); err != nil {
-			return Outcome{}, err
-		}
-	}
-	for _, op := range x.ops {
-		if err := x.execute(op); err != nil {
-			return Outcome{}, err
-		}
 	}
 	return x.out, x.commit()
 }
@@ -39,6 +36,30 @@ type transaction struct {
 	// copiedBytes counts the values that puts have kept.
 	copiedBytes int
 	out         Outcome
+	// survey is nil unless the Txn is divided.
+	survey *survey
+}
+
+// run makes etcd's three passes: all comparisons, then the checks of the chosen operations, and then the operations. The
+// first two see the keys as they were before the Txn.
+func (x *transaction) run(t *Txn) error {
+	if err := x.choose(t); err != nil {
+		return err
+	}
+	for _, op := range x.ops {
+		if err := x.check(op); err != nil {
+			return err
+		}
+	}
+	for _, op := range x.ops {
+		if err := x.execute(op); err != nil {
+			return err
+		}
+		if x.survey == nil && x.m.exceedsStep(len(x.changes)) {
+			return Unfinished
+		}
+	}
+	return nil
 }
 
 func (x *transaction) choose(t *Txn) (err error) {
@@ -61,15 +82,31 @@ func (x *transaction) choose(t *Txn) (err error) {
 }
 
 func (x *transaction) compare(c *Compare) (bool, error) {
-	if c.IsPoint() {
+	switch {
+	case x.survey != nil:
+		return x.surveyCompare(c)
+	case x.m.stepIsOver():
+		return false, Unfinished
+	case c.IsPoint():
 		return x.compareKey(c)
 	}
-	held, empty := true, true
+	var t tally
+	next, err := x.compareRange(c, c.Span, &t)
+	if err == nil && next != nil {
+		err = Unfinished
+	}
+	return t.holds(c), err
+}
+
+// compareRange adds keys to the tally of a comparison. It returns the key at which the next step goes on, if one must.
+func (x *transaction) compareRange(c *Compare, rest Span, t *tally) (next []byte, err error) {
+	held := true
 	var values []Entry // they cannot be read within the walk
-	err := x.m.visitKeys(c.Span, func(_ []byte, e *Entry) (bool, error) {
-		empty = false
+	next, err = x.m.visitKeys(rest, func(_ []byte, e *Entry) (bool, error) {
+		t.Keys++
 		if c.Target == TargetValue {
 			values = append(values, Entry{At: e.At, Size: e.Size})
+			x.m.stepEnd -= e.Size // The value counts only when it is read, which is too late to end the walk.
 			return true, x.m.spend(seekWork)
 		}
 		held = c.Holds(e, nil)
@@ -78,13 +115,14 @@ func (x *transaction) compare(c *Compare) (bool, error) {
 	for i := 0; i < len(values) && held && err == nil; i++ {
 		held, err = x.compareValue(c, &values[i])
 	}
-	if empty {
-		held = c.HoldsIfEmpty()
+	if t.Failed = !held; t.Failed {
+		return nil, err
 	}
-	return held, err
+	return next, err
 }
 
 func (x *transaction) compareKey(c *Compare) (bool, error) {
+	x.m.stepEnd -= seekWork // MaxOps bounds these reads, so they count only towards the step.
 	e, err := x.stored(c.Key)
 	switch {
 	case err != nil:
@@ -148,9 +186,9 @@ func (x *transaction) execute(op *Op) error {
 	case Put:
 		return x.executePut(op)
 	case Delete:
-		before := len(x.changes)
+		before := x.deleted
 		err := x.executeDelete(op.Span)
-		x.out.Deleted = append(x.out.Deleted, uint32(len(x.changes)-before))
+		x.out.Deleted = append(x.out.Deleted, uint32(x.deleted-before))
 		return err
 	default:
 		return nil
@@ -158,7 +196,7 @@ func (x *transaction) execute(op *Op) error {
 }
 
 func (x *transaction) executePut(op *Op) error {
-	was, own, err := x.latest(op.Key)
+	was, own, err := x.present(op.Key)
 	if err != nil {
 		return err
 	}
@@ -191,11 +229,17 @@ func (x *transaction) executePut(op *Op) error {
 
 func (x *transaction) executeDelete(s Span) error {
 	if s.IsPoint() {
-		was, _, err := x.latest(s.Key)
+		was, _, err := x.present(s.Key)
 		if err != nil || !was.Exists() {
 			return err
 		}
 		return x.delete(s.Key, &was)
+	}
+	switch {
+	case x.survey != nil:
+		return x.surveyDelete(s)
+	case x.m.stepIsOver():
+		return Unfinished
 	}
 	found, err := x.existing(s)
 	for i := 0; i < len(found) && err == nil; i++ {
@@ -213,7 +257,7 @@ type foundKey struct {
 func (x *transaction) existing(s Span) ([]foundKey, error) {
 	var found []foundKey
 	keyBytes := 0
-	err := x.m.visitKeys(s, func(key []byte, e *Entry) (bool, error) {
+	next, err := x.m.visitKeys(s, func(key []byte, e *Entry) (bool, error) {
 		if x.own(key) != nil {
 			return true, nil
 		}
@@ -222,8 +266,14 @@ func (x *transaction) existing(s Span) ([]foundKey, error) {
 		if len(found) > MaxKeys || keyBytes > MaxKeyBytes {
 			return false, TooManyKeys
 		}
+		if x.m.exceedsStep(len(x.changes) + len(found)) {
+			return false, Unfinished
+		}
 		return true, nil
 	})
+	if err == nil && next != nil {
+		err = Unfinished
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -175,8 +175,13 @@ func (w *writeSet) deletesUpTo(key []byte) int {
 	return sort.Search(len(w.deletes), func(i int) bool { return bytes.Compare(w.deletes[i].Key, key) > 0 })
 }
 
+func (w *writeSet) isDeleted(key []byte) bool {
+	n := w.deletesUpTo(key)
+	return n > 0 && w.deletes[n-1].Contains(key)
+}
+
 func (w *writeSet) addPut(key []byte) bool {
-	if n := w.deletesUpTo(key); w.puts[string(key)] || (n > 0 && w.deletes[n-1].Contains(key)) {
+	if w.puts[string(key)] || w.isDeleted(key) {
 		return false
 	}
 	if w.puts == nil {

@@ -116,16 +116,31 @@ func (s *State) visitLeases(visit func(id, ttl int64) error) error {
 	})
 }
 
-// visitEntries leaves out deleted keys.
+// visitEntries leaves out deleted keys. Where divided work has changed a key, it gives the entry from before that.
 func (s *State) visitEntries(visit func(key []byte, e *etcd.Entry)) error {
 	start, end := s.prefix.Entries(etcd.Span{Key: []byte{0}, End: []byte{0}})
 	var e etcd.Entry
-	return s.scan(start, end, func(key, value []byte) (err error) {
-		if e, err = etcd.DecodeEntry(value); err == nil && e.Exists() {
+	err := s.scan(start, end, func(key, value []byte) (err error) {
+		if e, err = etcd.DecodeEntry(value); err == nil && e.Exists() && !s.isPending(e.At) {
 			visit(s.prefix.KeyOfEntry(key), &e)
 		}
 		return err
 	})
+	if err != nil || !s.Head.Divided {
+		return err
+	}
+	return s.scan(s.prefix.Change(etcd.After(s.Head.Revision)), s.prefix.Head(), func(_, value []byte) error {
+		c, err := etcd.DecodeChange(value)
+		if err == nil && c.Replaces() && !s.isPending(c.Previous) {
+			// The change lacks the other numbers. They only decide the size, of which an upper bound is enough.
+			visit(c.Key, &etcd.Entry{At: c.Previous, Size: c.PreviousSize, Create: c.Previous.Revision, Version: etcd.MaxRevision, Lease: -1})
+		}
+		return err
+	})
+}
+
+func (s *State) isPending(at etcd.Position) bool {
+	return s.Head.Divided && at.Revision > s.Head.Revision
 }
 
 // fillIndex returns the lowest positions of keys from a position on, in order. If they do not all fit, they take at least

@@ -146,6 +146,34 @@ func TestBboltReadsAndChangesTheFile(t *testing.T) {
 	}
 }
 
+func TestAFileLacksTheChangesOfDividedWork(t *testing.T) {
+	s := newScene(60, 20, 100, 1)
+	at := etcd.After(s.revision)
+	for _, key := range append(slices.Sorted(maps.Keys(s.live))[:6], "new") {
+		was, _ := etcd.DecodeEntry(s.records[string(s.prefix.Entry([]byte(key)))])
+		c := etcd.Change{Entry: etcd.Entry{At: at, Previous: was.At}, PreviousSize: was.Size, Key: []byte(key)}
+		delete(s.records, string(s.prefix.Entry(c.Key)))
+		if at.Sub%2 == 0 {
+			c.Create, c.Version = 2, was.Version+1
+			s.records[string(s.prefix.Entry(c.Key))] = c.Entry.Encode()
+		}
+		s.records[string(s.prefix.Change(at))], at = c.Encode(), at.Next()
+	}
+	head := etcd.NewHead(etcd.DefaultHistoryMs)
+	head.Revision, head.Divided = s.revision, true
+	s.records[string(s.prefix.Head())] = head.Encode()
+
+	state, got := s.open(t), map[string]*mvccpb.KeyValue{}
+	must(t, state.Save(io.Discard, s.revision, nil))
+	must(t, state.Visit(Visitor{
+		Lease: func(int64, int64) error { return nil },
+		Key:   func(kv *mvccpb.KeyValue) error { got[string(kv.Key)] = kv; return nil },
+	}))
+	if !maps.EqualFunc(got, s.live, func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) }) {
+		t.Errorf("the file has the keys %q, want %q", slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(s.live)))
+	}
+}
+
 func TestEachBranchHasTwoChildren(t *testing.T) {
 	for _, leaves := range []int{2, fanOut - 1, fanOut, fanOut + 1, 2*fanOut - 1, 2 * fanOut, (fanOut-1)*fanOut + 1, fanOut*fanOut + 1} {
 		var file bytes.Buffer

@@ -232,8 +232,8 @@ func (s *space) checkHead(ctx context.Context, value []byte, version uint64, ove
 	return h, false, err
 }
 
-// send runs a command. Its error is already etcd's, and includes a refusal in the outcome.
-func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error) {
+// sendOnce is one step of [space.send].
+func (s *space) sendOnce(ctx context.Context, c *core.Command) (core.Outcome, error) {
 	if err := c.Validate(); err != nil {
 		return core.Outcome{}, toEtcd(err)
 	}

@@ -85,6 +85,7 @@ func (s *space) readEvents(ctx context.Context, from, to core.Position, confirme
 	case !page.head.HoldsEvents(from.Revision):
 		return page, errEventsGone
 	}
+	records = s.withoutPending(page, records)
 	page.changes = make([]*change, len(records))
 	for i, r := range records {
 		if page.changes[i], err = s.remember(page.head, r.Value); err != nil {
@@ -95,6 +96,18 @@ func (s *space) readEvents(ctx context.Context, from, to core.Position, confirme
 		s.witness.note(&page.head, page.changes[last].At, records[last].Value)
 	}
 	return page, nil
+}
+
+// withoutPending ends a page at its head's revision. Later changes are those of divided work that has not ended (E21).
+func (s *space) withoutPending(page *eventPage, records []*kvpb.Record) []*kvpb.Record {
+	page.to = earlier(page.to, core.After(page.head.Revision))
+	for len(records) > 0 {
+		if at, _ := s.keys.PositionOf(records[len(records)-1].Key); at.Before(page.to) {
+			break
+		}
+		records = records[:len(records)-1]
+	}
+	return records
 }
 
 // since returns the changes from a position on.

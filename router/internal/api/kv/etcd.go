@@ -2,6 +2,7 @@ package kv
 
 import (
 	"context"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -44,13 +45,34 @@ func (s *Service) SetEtcd(ctx context.Context, r *kvpb.SetEtcdRequest) (_ *kvpb.
 	}
 	response := &kvpb.SetEtcdResponse{}
 	for i := range commands {
-		out, err := s.sendToEtcd(ctx, r.Namespace, &commands[i])
+		out, err := s.runInEtcd(ctx, r.Namespace, &commands[i])
 		if err != nil {
 			return nil, err
 		}
 		response.Revision = out.Revision
 	}
 	return response, nil
+}
+
+// etcdBusyPause is shorter than the rest that follows an etcd's long work, so a waiting command gets its turn (E23).
+const etcdBusyPause = 20 * time.Millisecond
+
+// runInEtcd repeats a command that meets divided work (E21).
+func (s *Service) runInEtcd(ctx context.Context, namespace string, c *etcd.Command) (etcd.Outcome, error) {
+	for {
+		out, err := s.sendToEtcd(ctx, namespace, c)
+		switch out.Refusal {
+		case etcd.Unfinished:
+		case etcd.Busy:
+			select {
+			case <-time.After(etcdBusyPause):
+			case <-ctx.Done():
+				return out, err
+			}
+		default:
+			return out, err
+		}
+	}
 }
 
 func (s *Service) sendToEtcd(ctx context.Context, namespace string, c *etcd.Command) (etcd.Outcome, error) {

@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
+	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/tools/internal/pairs"
 )
 
@@ -32,6 +33,9 @@ const (
 func TestEtcdAPIKeepsItsGuaranteesThroughFaults(t *testing.T) {
 	slowtest.Skip(t)
 	forEachEtcdSeed(t, func(t *testing.T, seed uint64) {
+		if seed%2 == 1 { // Swaps are divided then.
+			t.Cleanup(threshold.UseTiny())
+		}
 		withEtcd(t, 4, func(s *etcdScene) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			lease := s.grant(60)
@@ -275,8 +279,9 @@ func (c *etcdLoadClient) swap(ctx context.Context, key, other, value string) etc
 		}
 	}
 	list := clientv3.OpGet("k/", clientv3.WithPrefix())
-	r, err := c.kv.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", seen)).
-		Then(clientv3.OpPut(key, value), clientv3.OpDelete(other), list).Else(list).Commit()
+	always := clientv3.Compare(clientv3.Version("k/"), ">", -1).WithPrefix()
+	r, err := c.kv.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", seen), always).
+		Then(clientv3.OpPut(key, value), clientv3.OpPut("progress", ""), clientv3.OpDelete(other), list).Else(list).Commit()
 	if err != nil {
 		return etcdCall{kind: "swap", value: value, err: err}
 	}

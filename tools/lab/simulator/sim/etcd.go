@@ -45,6 +45,10 @@ type etcdWorkload struct {
 	modified  map[string]int64
 	leases    []int64
 	gateEpoch uint64
+	// steps are the commands that continue divided work.
+	steps []*etcd.Command
+	// attempts has the latest operation that repeats a Txn, by the number in its value.
+	attempts map[int]int
 
 	// highest is the highest revision that any generation has had.
 	highest int64
@@ -54,7 +58,7 @@ type etcdWorkload struct {
 }
 
 // EtcdCounts show how much a run has done with its etcd.
-type EtcdCounts struct{ Revisions, Jumps, ExpiredLeases, Trimmed, Gates int }
+type EtcdCounts struct{ Revisions, Jumps, ExpiredLeases, Trimmed, Gates, Divided int }
 
 func (c *EtcdCounts) add(o EtcdCounts) {
 	c.Revisions += o.Revisions
@@ -62,12 +66,15 @@ func (c *EtcdCounts) add(o EtcdCounts) {
 	c.ExpiredLeases += o.ExpiredLeases
 	c.Trimmed += o.Trimmed
 	c.Gates += o.Gates
+	c.Divided += o.Divided
 }
 
 func isEtcdKey(key string) bool { return strings.HasPrefix(key, "{__ns:"+etcdNamespace+"__}e") }
 
 func newEtcdWorkload(w *World) *etcdWorkload {
-	return &etcdWorkload{World: w, prefix: keyspace.EtcdPrefix(etcdNamespace), modified: map[string]int64{}, renewed: map[int64]Time{}}
+	return &etcdWorkload{
+		World: w, prefix: keyspace.EtcdPrefix(etcdNamespace), modified: map[string]int64{}, attempts: map[int]int{}, renewed: map[int64]Time{},
+	}
 }
 
 func (s *shape) drawEtcd(w *World) {
@@ -126,6 +133,8 @@ func (x *etcdWorkload) draw() *operation {
 	switch n := x.rng.IntN(20); {
 	case !x.created:
 		c = &etcd.Command{Kind: etcd.Create, HistoryMs: etcd.MinHistoryMs}
+	case len(x.steps) > 0:
+		c, x.steps = new(*x.steps[0]), x.steps[1:]
 	case n < 2:
 		return &operation{shard: targetShard, key: string(x.prefix.Head()), kind: get}
 	case n < 3 && x.requestsJumps() && x.odds(0.1):
@@ -139,6 +148,9 @@ func (x *etcdWorkload) draw() *operation {
 		c = &etcd.Command{Kind: pick(x.World, etcd.Renew, etcd.Renew, etcd.Renew, etcd.Revoke), Lease: pick(x.World, x.leases...)}
 	default:
 		c = &etcd.Command{Kind: etcd.Transact, Txn: x.drawTxn()}
+	}
+	if c.Kind == etcd.Transact {
+		x.attempts[putNumber(string(c.Txn.Then[0].Value))] = x.nextNumber()
 	}
 	c.Seen = x.seen
 	return x.operationOf(c)
@@ -168,6 +180,9 @@ func (x *etcdWorkload) drawTxn() (t etcd.Txn) {
 	if x.odds(0.3) {
 		t.If = []etcd.Compare{{Span: op.Span, Target: etcd.TargetMod, Number: x.modified[string(op.Key)]}}
 	}
+	if len(t.If) > 0 && x.odds(0.3) { // This one always holds, and takes several steps.
+		t.If = append(t.If, etcd.Compare{Span: etcd.Span{Key: []byte("a"), End: []byte("z")}, Relation: etcd.Greater, Number: -1})
+	}
 	if key < "x" && x.odds(0.3) {
 		t.Then = append(t.Then, etcd.Op{Kind: etcd.Delete, Span: etcd.Span{Key: []byte("x"), End: []byte("y")}})
 	}
@@ -177,7 +192,12 @@ func (x *etcdWorkload) drawTxn() (t etcd.Txn) {
 // learn tells the clients an outcome.
 func (x *etcdWorkload) learn(c *etcd.Command, out *etcd.Outcome) {
 	x.created, x.revision = out.Refusal != etcd.NoHead, out.Revision
+	if out.Pending && x.odds(0.98) { // Otherwise another command or the timer must take over.
+		x.steps = append(x.steps, &etcd.Command{})
+	}
 	switch {
+	case out.Refusal == etcd.Unfinished:
+		x.steps = append(x.steps, c)
 	case out.Refusal == etcd.LeaseNotFound && c.Kind != etcd.Transact:
 		x.leases = slices.DeleteFunc(x.leases, func(id int64) bool { return id == c.Lease })
 	case out.Refusal != 0:
@@ -185,8 +205,16 @@ func (x *etcdWorkload) learn(c *etcd.Command, out *etcd.Outcome) {
 		x.leases = append(x.leases[max(0, len(x.leases)-2):], c.Lease)
 		x.after(etcd.MinTTL*second+x.between(-10*millisecond, 10*millisecond), func() { x.renewLate(c.Lease) })
 	case hasPut(c, out):
-		x.modified[string(c.Txn.Then[0].Key)] = out.Revision
+		x.modified[string(c.Txn.Then[0].Key)] = revisionOf(out)
 	}
+}
+
+// revisionOf returns the revision of a command's changes.
+func revisionOf(out *etcd.Outcome) int64 {
+	if out.Pending {
+		return out.Revision + 1
+	}
+	return out.Revision
 }
 
 // renewLate races a renewal against the Reap of the lease's timer.

@@ -13,6 +13,7 @@ import (
 //   - The first write of the head after a recovery jumps. Otherwise only a requested jump does, whatever revision a client has seen.
 //     A skip keeps the era, and does not replace a jump.
 //   - A put takes effect once, only if its comparison holds, and at the revision that its outcome names.
+//   - The head reaches the revision of a Txn only after its whole deletion, even if that is divided.
 //   - A lease outlives its latest answered renewal by its TTL.
 //   - Trimming removes no value that a client may still read, and in the end all others.
 
@@ -32,6 +33,7 @@ func (x *etcdWorkload) checkWrite(h *history, p *progress, e *effect) {
 	switch {
 	case x.prefix.IsHead(key):
 		x.checkHead(h.newest(e.key), e)
+		x.checkComplete(h, h.newest(e.key), e)
 	case isChange && e.deleted:
 		x.checkTrim(h, at)
 	case isChange:
@@ -76,6 +78,34 @@ func (x *etcdWorkload) checkHead(before, e *effect) {
 	x.highest = is.Revision
 }
 
+// checkComplete looks at the first revision that a new head makes visible.
+func (x *etcdWorkload) checkComplete(h *history, before, e *effect) {
+	if before.deleted {
+		return
+	}
+	was, is := decoded(x, before, etcd.DecodeHead), decoded(x, e, etcd.DecodeHead)
+	first := h.newest(string(x.prefix.Change(etcd.After(was.Revision))))
+	if is.Revision == was.Revision || first.deleted {
+		return
+	}
+	if was.Divided {
+		x.counts.Divided++
+	}
+	c := decoded(x, first, etcd.DecodeChange)
+	if !c.Exists() || len(x.putOf(&c).etcd.Txn.Then) == 1 {
+		return
+	}
+	for _, key := range []string{"x1", "x2"} {
+		if left := x.entry(h, []byte(key)); left.Exists() && left.At.Before(c.At) {
+			x.fail("the etcd shows revision %d, which has not deleted %q", c.At.Revision, key)
+		}
+	}
+}
+
+func (x *etcdWorkload) putOf(c *etcd.Change) *operation {
+	return x.checker.operations[x.attempts[putNumber(string(c.Value))]-1]
+}
+
 // awaitsJump reports whether a requested jump may take effect now.
 func (x *etcdWorkload) awaitsJump() bool {
 	return slices.ContainsFunc(x.checker.operations, func(o *operation) bool {
@@ -86,7 +116,8 @@ func (x *etcdWorkload) awaitsJump() bool {
 // checkChange precedes the writes of the key's entry and of the head.
 func (x *etcdWorkload) checkChange(h *history, p *progress, e *effect) {
 	c := decoded(x, e, etcd.DecodeChange)
-	if c.At.Revision <= x.highest {
+	// Divided writes that a recovery has kept a part of are finished a second time, and then the etcd jumps.
+	if c.At.Revision <= x.highest && c.At.Sub == 0 {
 		x.fail("the etcd uses revision %d again", c.At.Revision)
 	}
 	if c.At.Sub == 0 {
@@ -95,7 +126,7 @@ func (x *etcdWorkload) checkChange(h *history, p *progress, e *effect) {
 	if !c.Exists() {
 		return
 	}
-	o, modified := x.checker.operations[putNumber(string(c.Value))-1], int64(0)
+	o, modified := x.putOf(&c), int64(0)
 	if was := x.entry(h, c.Key); was.Exists() {
 		modified = was.At.Revision
 	}
@@ -173,25 +204,25 @@ func (x *etcdWorkload) checkAnswer(o *operation) {
 	case out.Refusal == etcd.NoHead:
 	case head == nil || head.key != o.key || decoded(x, head, etcd.DecodeHead).Revision != out.Revision:
 		x.fail("%v shows revision %d at sequence %d, and the history has %v there", o, out.Revision, at, head)
-	case o.etcd.Kind == etcd.Jump && (at <= o.floor || decoded(x, head, etcd.DecodeHead).Floor != out.Revision):
+	case o.etcd.Kind == etcd.Jump && out.Refusal == 0 && (at <= o.floor || decoded(x, head, etcd.DecodeHead).Floor != out.Revision):
 		x.fail("%v asks for a jump, and gets the head of sequence %d without one", o, at)
 	case hasPut(o.etcd, &out) != (o.effect != 0):
 		x.fail("%v gets %+v, and its put is at sequence %d", o, out, o.effect)
-	case o.effect != 0 && decoded(x, h.at(o.effect), etcd.DecodeChange).At.Revision != out.Revision:
+	case o.effect != 0 && decoded(x, h.at(o.effect), etcd.DecodeChange).At.Revision != revisionOf(&out):
 		x.fail("%v gets revision %d, and its put has another", o, out.Revision)
 	}
 	k.shown = max(k.shown, at)
 }
 
-// leftover returns the first record that an idle etcd must get rid of, or "". Only the head, the skips, the present values and the
-// events of the last revision may stay.
+// leftover returns the first record that an idle etcd must get rid of, or "". Only the head, the skips, the progress, the present
+// values and the events of the last revision may stay.
 func (x *etcdWorkload) leftover() (first string) {
 	h := x.checker.history(x.home())
 	revision := decoded(x, h.newest(string(x.prefix.Head())), etcd.DecodeHead).Revision
 	start, end := x.prefix.Entries(etcd.Span{End: []byte{0}})
 	for key := range h.keys {
 		e := h.newest(key)
-		if e.deleted || !isEtcdKey(key) || x.prefix.IsHead([]byte(key)) || key == string(x.prefix.Skips()) {
+		if e.deleted || !isEtcdKey(key) || x.prefix.IsHead([]byte(key)) || key == string(x.prefix.Skips()) || key == string(x.prefix.Progress()) {
 			continue
 		}
 		stays := false

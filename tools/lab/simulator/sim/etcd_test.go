@@ -16,7 +16,7 @@ func TestAnEtcdMeetsRecoveriesSplitsAndGatesAndRepeats(t *testing.T) {
 		}
 		sum.add(&r)
 	}
-	if sum.Jumps == 0 || sum.ExpiredLeases == 0 || sum.Trimmed == 0 || sum.Gates == 0 || sum.Splits == 0 {
+	if sum.Jumps == 0 || sum.ExpiredLeases == 0 || sum.Trimmed == 0 || sum.Gates == 0 || sum.Divided == 0 || sum.Splits == 0 {
 		t.Errorf("the seeds miss a part of the protocol: %+v", sum)
 	}
 }
