@@ -154,8 +154,11 @@ func (x *etcdWorkload) checkTrim(h *history, at etcd.Position) {
 	if latest := x.entry(h, c.Key); c.Exists() && latest.At == at {
 		x.fail("trimming removes the present value of %q, at %v", c.Key, at)
 	}
-	// The step that trims has not written its head yet, but a floor must have outlived the grace period.
-	if head := decoded(x, h.newest(string(x.prefix.Head())), etcd.DecodeHead); at.Revision >= head.Floor {
+	// The step that trims has not written its head yet, but a floor must have outlived the grace period. A jump has none,
+	// and the command that jumps may also trim.
+	stored := h.newest(string(x.prefix.Head()))
+	mayJump := stored.recoveries != h.recoveries || x.awaitsJump()
+	if head := decoded(x, stored, etcd.DecodeHead); at.Revision >= head.Floor && !mayJump {
 		x.fail("trimming removes the change at %v, and the floor is %d", at, head.Floor)
 	}
 }
