@@ -6,7 +6,7 @@ type Reach uint8
 const (
 	// NamedKeys means that the command's size shows its cost.
 	NamedKeys Reach = iota
-	// DeletedRange is the reach of a Txn that deletes a range.
+	// DeletedRange is the reach of a Txn that deletes a range, and of the empty command, which may take a step of one.
 	DeletedRange
 	// StoredValues is the reach of a Txn that compares a range, or that compares or copies many values.
 	StoredValues
@@ -22,6 +22,8 @@ const manyValues = 8
 func ReachOf(encoded []byte) Reach {
 	s := skimmer{decoder: newDecoder(encoded)}
 	switch kind := s.uint(); kind {
+	case uint64(Nothing):
+		return DeletedRange
 	case uint64(Revoke):
 		return LeasedKeys
 	case uint64(Transact):
