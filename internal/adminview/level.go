@@ -37,6 +37,7 @@ var features = []Features{
 	{level.MajoritySync, "no loss of acknowledged writes when the power fails and a disk is lost, with raft.log=memory and wal.sync=always"},
 	{level.ColdStarts, "versions and revisions that do not repeat after all machines return to their snapshots"},
 	{level.DeletedEntries, "locks and ranges in etcd's API that do not get slower with deleted keys"},
+	{level.DividedEtcds, "range deletions, comparisons and revocations in etcd's API that do not stop other tenants"},
 }
 
 // LevelOf extracts the cluster's feature level, and what prevents raising it, from the placement driver's status
