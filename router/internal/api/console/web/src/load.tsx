@@ -1,16 +1,17 @@
-import { show } from "./bytes";
-import { clock, count, duration, most, plural, rate, size } from "./format";
-import { etcd, type Located, linkTo, splitFull } from "./keys_place";
+import { useState } from "preact/hooks";
+import { clock, count, duration, plural, rate, size } from "./format";
 import { Connections } from "./load_clients";
+import { HotKeys, HotNamespaces, HotShards, KeyLink, requests, work } from "./load_keys";
 import { Namespaces } from "./load_namespaces";
 import { Quota } from "./load_quota";
-import type { Key, Load, Traffic, Usage } from "./load_types";
-import { Badge, Card, Empty, Meter, Notice, ShardLink, Table } from "./parts";
+import type { ClientFilter, Load, Usage } from "./load_types";
+import { Badge, Card, Empty, Notice, Table } from "./parts";
 import { usePoll } from "./poll";
 import type { Session } from "./types";
 
 export function LoadPage({ session }: { session: Session }) {
   const { data: load, error } = usePoll<Load>("load", 3000);
+  const [filter, setFilter] = useState<ClientFilter>({});
   return (
     <>
       {error && <Notice tone="bad" text={error.message} />}
@@ -20,14 +21,17 @@ export function LoadPage({ session }: { session: Session }) {
       {load && (
         <>
           <p class="muted">{describeScope(load)}</p>
-          <div class="columns">
-            <HotKeys load={load} session={session} />
-            {load.scope?.cluster && <HotShards load={load} />}
-          </div>
+          <HotKeys load={load} session={session} onChoose={(key) => setFilter({ key })} />
+          {load.scope?.cluster && (
+            <div class="columns">
+              <HotShards load={load} />
+              {load.namespaces.length > 0 && <HotNamespaces load={load} />}
+            </div>
+          )}
           <Namespaces session={session} />
           <Users load={load} />
           <SlowRequests load={load} session={session} />
-          {load.scope?.all_users && <Connections session={session} />}
+          {load.scope?.all_users && <Connections session={session} filter={filter} onFilter={setFilter} />}
         </>
       )}
     </>
@@ -37,6 +41,7 @@ export function LoadPage({ session }: { session: Session }) {
 function describeScope({ coverage, scope }: Load): string {
   return [
     `Estimated from samples of the last 10 to 20 seconds, on ${plural(coverage?.answered.length ?? 0, "router")}.`,
+    "Work is in request units: a small get or put is one.",
     !scope?.cluster && "Only your own requests count.",
     !scope?.all_keys && "Keys that you may not read are left out.",
     !scope?.all_users && "Other users are not named.",
@@ -45,99 +50,17 @@ function describeScope({ coverage, scope }: Load): string {
     .join(" ");
 }
 
-function requests(traffic?: Traffic): number {
-  return traffic ? traffic.reads_per_second + traffic.writes_per_second : 0;
-}
-
-function TrafficCells({ traffic, highest }: { traffic?: Traffic; highest: number }) {
-  return (
-    <>
-      <td class="number">{rate(traffic?.reads_per_second ?? 0)}</td>
-      <td class="number">{rate(traffic?.writes_per_second ?? 0)}</td>
-      <td class="bar">
-        <Meter fraction={requests(traffic) / highest} />
-      </td>
-    </>
-  );
-}
-
-/** Shows a key as its application names it, and then its place. */
-function KeyLink({ of, session }: { of?: Key; session: Session }) {
-  if (!of) return <span class="muted">none</span>;
-  const stored = atob(of.prefix);
-  const at: Located = of.etcd
-    ? { namespace: of.etcd, database: etcd, key: stored }
-    : (session.has_keyspaces && splitFull(stored)) || { namespace: "", database: "0", key: stored };
-  const place = of.etcd
-    ? `etcd ${of.etcd}`
-    : [at.namespace, at.database !== "0" && `database ${at.database}`].filter(Boolean).join(", ");
-  return (
-    <>
-      <a class="bytes" href={linkTo(at, at.key)}>
-        {(show(at.key) || "all keys") + (of.length > stored.length ? "…" : "")}
-      </a>
-      {place && <span class="muted"> ({place})</span>}
-    </>
-  );
-}
-
-function HotKeys({ load: { keys }, session }: { load: Load; session: Session }) {
-  const highest = most(keys, (k) => requests(k.traffic));
-  return (
-    <Card title="Hot keys">
-      {keys.length === 0 ? (
-        <Empty>No requests were sampled.</Empty>
-      ) : (
-        <Table wraps label="Hot keys" columns={["Key", ">Reads/s", ">Writes/s", "Load", ">Shard", "Users"]}>
-          {keys.map(({ key, shard, users, traffic }) => (
-            <tr key={`${key?.etcd} ${key?.prefix} ${key?.checksum}`}>
-              <td class="cut">
-                <KeyLink of={key} session={session} />
-              </td>
-              <TrafficCells traffic={traffic} highest={highest} />
-              <td class="number">{shard}</td>
-              <td>{users.map((u) => u.user).join(", ")}</td>
-            </tr>
-          ))}
-        </Table>
-      )}
-    </Card>
-  );
-}
-
-function HotShards({ load: { shards } }: { load: Load }) {
-  const highest = most(shards, (s) => requests(s.traffic));
-  return (
-    <Card title="Hot shards">
-      {shards.length === 0 ? (
-        <Empty>No requests were sampled.</Empty>
-      ) : (
-        <Table wraps label="Hot shards" columns={["Shard", "Leader", ">Reads/s", ">Writes/s", "Load"]}>
-          {shards.map(({ shard, leader_store, traffic }) => (
-            <tr key={shard}>
-              <td>
-                <ShardLink id={shard} />
-              </td>
-              <td>{leader_store === "0" ? "unknown" : `store ${leader_store}`}</td>
-              <TrafficCells traffic={traffic} highest={highest} />
-            </tr>
-          ))}
-        </Table>
-      )}
-    </Card>
-  );
-}
-
 function Users({ load }: { load: Load }) {
   const rows: Usage[] = load.cluster ? [load.cluster, ...load.users] : load.users;
   return (
     <Card title="Users and quotas">
-      <Table wraps label="Users and quotas" columns={["User", "Requests/s", "Bytes/s", "Keys", "Storage"]}>
+      <Table wraps label="Users and quotas" columns={["User", "Work/s", "Requests/s", "Bytes/s", "Keys", "Storage"]}>
         {rows.map((usage) => (
           <tr key={usage.user}>
             <td>
               {usage.user || <b>Whole cluster</b>} {usage.throttled && <Badge tone="bad">throttled</Badge>}
             </td>
+            <td>{rate(work(usage.traffic))}</td>
             <Quota used={requests(usage.traffic)} quota={Number(usage.quota_requests_per_second)} format={rate} />
             <Quota
               used={usage.traffic?.bytes_per_second ?? 0}

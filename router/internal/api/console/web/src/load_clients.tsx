@@ -1,20 +1,31 @@
-import { useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { ApiError, post } from "./api";
 import { bytesOf, show } from "./bytes";
-import { count, duration, size } from "./format";
+import { count, duration, rate, size } from "./format";
 import { useTask } from "./hooks";
-import type { Client, Clients } from "./load_types";
-import { Card, Dialog, Notice, Table } from "./parts";
+import { KeyLink, requests, work } from "./load_keys";
+import type { Client, ClientFilter, Clients } from "./load_types";
+import { Card, Dialog, Empty, Notice, Table } from "./parts";
 import { usePoll } from "./poll";
 import type { Session } from "./types";
 
-export function Connections({ session }: { session: Session }) {
-  const { data, error } = usePoll<Clients>("clients", 3000);
+interface Props {
+  session: Session;
+  filter: ClientFilter;
+  onFilter(filter: ClientFilter): void;
+}
+
+export function Connections({ session, filter, onFilter }: Props) {
+  const { data, error } = usePoll<Clients>(`clients?filter=${encodeURIComponent(JSON.stringify(filter))}`, 3000);
   const [ending, setEnding] = useState<Client | null>(null);
-  const columns = ["Client", "Protocol", "User", "Router", ">Idle", ">Received", ">Sent"];
+  const columns = ["Client", "Protocol", "User", "Router", ">Work/s", ">Requests/s", ">Idle", ">Received", ">Sent"];
   return (
-    <Card title="Connections" aside={data && `${count(data.clients.length)} of ${count(data.total)}, by bytes`}>
+    <Card title="Connections" aside={data && `${count(data.clients.length)} of ${count(data.total)}, by current work`}>
+      <Filter session={session} filter={filter} onFilter={onFilter} />
       {error && <Notice tone="bad" text={error.message} />}
+      {data?.coverage?.missing.map(({ addr, why }) => (
+        <Notice key={addr} tone="warn" text={`the list lacks router ${addr}: ${why}`} />
+      ))}
       <Table wraps label="Connections" columns={session.no_actions ? columns : [...columns, ">Action"]}>
         {data?.clients.map((client) => (
           <tr key={`${client.router} ${client.protocol} ${client.addr}`}>
@@ -24,6 +35,8 @@ export function Connections({ session }: { session: Session }) {
             <td>{client.protocol}</td>
             <td>{client.user}</td>
             <td>{client.router}</td>
+            <td class="number">{client.traffic ? rate(work(client.traffic)) : "unknown"}</td>
+            <td class="number">{client.traffic ? rate(requests(client.traffic)) : "unknown"}</td>
             <td class="number">{duration(Number(client.idle_ms))}</td>
             <td class="number">{size(Number(client.received_bytes))}</td>
             <td class="number">{size(Number(client.sent_bytes))}</td>
@@ -37,8 +50,63 @@ export function Connections({ session }: { session: Session }) {
           </tr>
         ))}
       </Table>
+      {data?.total === 0 && <Empty>No open connection matches.</Empty>}
       {ending && <Disconnect client={ending} onClose={() => setEnding(null)} />}
     </Card>
+  );
+}
+
+const fields = { name: "Name", addr: "Address", user: "User", protocol: "Protocol", router: "Router" };
+
+function Filter({ session, filter, onFilter }: Props) {
+  const [field, setField] = useState("name");
+  const [typed, setTyped] = useState("");
+  const form = useRef<HTMLFormElement>(null);
+  const { key } = filter;
+  // A key is chosen far above, and replaces the whole filter.
+  useEffect(() => {
+    if (!key) return;
+    setTyped("");
+    form.current?.querySelector("input")?.focus({ preventScroll: true });
+    form.current?.scrollIntoView({ block: "center" });
+  }, [key]);
+  const apply = (e: Event) => {
+    e.preventDefault();
+    onFilter({ key, [field]: typed.trim() || undefined });
+  };
+  const clear = () => {
+    setTyped("");
+    onFilter({});
+  };
+  return (
+    <form ref={form} class="toolbar" onSubmit={apply}>
+      <select aria-label="Filter by" value={field} onChange={(e) => setField(e.currentTarget.value)}>
+        {Object.entries(fields).map(([value, label]) => (
+          <option key={value} value={value}>
+            {label}
+          </option>
+        ))}
+      </select>
+      <input
+        aria-label="Exact value"
+        placeholder="Exact value"
+        autocapitalize="none"
+        spellcheck={false}
+        value={typed}
+        onInput={(e) => setTyped(e.currentTarget.value)}
+      />
+      <button type="submit">Filter</button>
+      {Object.values(filter).some(Boolean) && (
+        <button type="button" onClick={clear}>
+          Show all
+        </button>
+      )}
+      {key && (
+        <span>
+          Only the work on <KeyLink of={key} session={session} />
+        </span>
+      )}
+    </form>
   );
 }
 

@@ -6,6 +6,11 @@ export interface Traffic {
   bytes_per_second: number;
 }
 
+/** The work is the sum of reads, writes and extra units. */
+export interface Work extends Traffic {
+  extra_units_per_second: number;
+}
+
 export interface Coverage {
   answered: { addr: string }[];
   missing: { addr: string; why: string }[];
@@ -17,11 +22,12 @@ export interface Key {
   checksum: number;
   /** The namespace, if this is a key of an etcd. */
   etcd: string;
+  is_prefix: boolean;
 }
 
 export interface Usage {
   user: string;
-  traffic?: Traffic;
+  traffic?: Work;
   quota_requests_per_second: string;
   quota_bytes_per_second: string;
   quota_keys: string;
@@ -49,8 +55,9 @@ export interface Load {
   coverage?: Coverage;
   scope?: { cluster: boolean; all_keys: boolean; all_users: boolean };
   cluster?: Usage;
-  shards: { shard: string; leader_store: string; traffic?: Traffic }[];
-  keys: { key?: Key; shard: string; traffic?: Traffic; users: { user: string }[] }[];
+  shards: { shard: string; leader_store: string; traffic?: Work }[];
+  namespaces: { name: string; traffic?: Work }[];
+  keys: { key?: Key; shard: string; traffic?: Work; users: { user: string }[]; clients: Client[] }[];
   users: Usage[];
   slow_requests: SlowRequest[];
 }
@@ -64,9 +71,21 @@ export interface Client {
   idle_ms: string;
   received_bytes: string;
   sent_bytes: string;
+  /** An older router has none. */
+  traffic?: Work;
+}
+
+export interface ClientFilter {
+  user?: string;
+  addr?: string;
+  name?: string;
+  protocol?: string;
+  router?: string;
+  key?: Key;
 }
 
 export interface Clients {
+  coverage?: Coverage;
   clients: Client[];
   total: number;
 }

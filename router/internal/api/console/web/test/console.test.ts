@@ -99,9 +99,38 @@ describe("the console", () => {
       return page.getByRole("table", { name: "Hot keys" }).getByRole("link", { name: "<i>hot</i>" }).isVisible();
     });
     await inspect(page, "load");
-    await page.getByRole("row", { name: "<b>noisy</b>" }).getByRole("button").click();
+    await page
+      .getByRole("table", { name: "Connections" })
+      .getByRole("row", { name: "<b>noisy</b>" })
+      .getByRole("button")
+      .click();
     await button(page, "Confirm").click();
     await until("the end of the connection", () => client.destroyed);
+  });
+
+  it("leads from a hot key to its client, among connections with more bytes", async (t) => {
+    const [host, port] = cluster.router.redis.split(":");
+    const named = (name: string) => {
+      const client = connect(Number(port), host).resume();
+      t.after(() => client.destroy());
+      client.write(`CLIENT SETNAME ${name}\r\n`);
+      return client;
+    };
+    await cluster.put("large", "v".repeat(100_000));
+    for (let i = 0; i < 55; i++) named(`idle-${i}`).write("GET large\r\n");
+    const busy = named("busy");
+    const reading = setInterval(() => busy.write("GET wanted\r\n".repeat(20)), 100);
+    t.after(() => clearInterval(reading));
+    const page = await open(t, "load");
+    const clients = page.getByRole("table", { name: "Connections" }).locator("tbody tr");
+    await until("the busy client in the first row", async () => (await clients.first().innerText()).includes("busy"));
+    await page.getByRole("row", { name: "wanted" }).getByRole("button", { name: "busy" }).click();
+    await page.getByText("1 of 1, by current work").waitFor();
+    await inspect(page, "load-of-key");
+    await button(page, "Show all").click();
+    await page.getByLabel("Exact value").fill("idle-54");
+    await page.keyboard.press("Enter");
+    await until("the named client", async () => /^[^|]*idle-54[^|]*$/.test((await clients.allInnerTexts()).join("|")));
   });
 
   it("keeps a key made of HTML as text, and writes only over the version that it has read", async (t) => {
