@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/shard/request"
@@ -152,5 +153,9 @@ func responseToGet(got *kvpb.GetResponse, tookUs uint32) *kvpb.Response {
 	}
 	a.oneof.Get = got
 	a.response.Answer, a.response.TookUs = &a.oneof, tookUs
+	// The store has reported only the sum for all gets. As there, a small value is no extra work.
+	if extra := work.Bytes(len(got.Value)); extra >= work.Request {
+		a.response.Work = uint32(extra)
+	}
 	return &a.response
 }

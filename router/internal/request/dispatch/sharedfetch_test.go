@@ -20,6 +20,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/protocol"
@@ -94,6 +95,19 @@ func (b *burst) getAll(like *kvpb.GetRequest) (right, fetched int64) {
 	}
 	answered.Wait()
 	return n.Load(), b.fetched.Swap(0)
+}
+
+func TestAGetThatSharesAFetchCountsTheWorkOfItsValue(t *testing.T) {
+	withBurst(t, func(t *testing.T, b *burst) {
+		large := &kvpb.PutRequest{Key: []byte("150"), Value: make([]byte, 64<<10)}
+		b.Inspect(b.ShardOf("150"), &kvpb.Request{Call: &kvpb.Request_Put{Put: large}})
+		var tally work.Tally
+		b.ctx = work.WithTally(b.ctx, &tally)
+		b.getAll(&kvpb.GetRequest{})
+		if want := work.Bytes(len(large.Value)); tally.Extra() != want {
+			t.Errorf("the extra work is %d, want %d", tally.Extra(), want)
+		}
+	})
 }
 
 func TestGetsThatShareAFetchAreCheckedAndCountedSingly(t *testing.T) {
