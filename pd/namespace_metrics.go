@@ -13,7 +13,7 @@ import (
 // namespaceMetrics describes the Prometheus gauges about namespaces. None has a label called "namespace", because
 // that would clash with the label that Kubernetes adds.
 type namespaceMetrics struct {
-	count, keys, bytes, reads, writes, maxBytes, eviction *prometheus.Desc
+	count, keys, bytes, reads, writes, work, maxBytes, eviction *prometheus.Desc
 	// These are for etcds.
 	revision, floor, leases, watches, jumps, trimLag *prometheus.Desc
 }
@@ -28,6 +28,7 @@ func newNamespaceMetrics() namespaceMetrics {
 		bytes:    desc("storage_bytes", "Size of one copy of a namespace's keys and values at its last count, before compression."),
 		reads:    desc("reads_per_second", "Estimated reads of a namespace's keys in the last 10 to 20 seconds."),
 		writes:   desc("writes_per_second", "Estimated writes of a namespace's keys in the last 10 to 20 seconds."),
+		work:     desc("request_units_per_second", "Work that a namespace has caused in the last 10 to 20 seconds. A small get or put is one unit."),
 		maxBytes: desc("storage_quota_bytes", "Quota of storage of a namespace that has one."),
 		eviction: prometheus.NewDesc("miruvor_pd_namespace_eviction_info", "Always 1; the labels name a namespace and its eviction policy.",
 			[]string{"name", "policy"}, nil),
@@ -44,7 +45,7 @@ func newNamespaceMetrics() namespaceMetrics {
 
 func (m namespaceMetrics) describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		m.count, m.keys, m.bytes, m.reads, m.writes, m.maxBytes, m.eviction, m.revision, m.floor, m.leases, m.watches, m.jumps, m.trimLag,
+		m.count, m.keys, m.bytes, m.reads, m.writes, m.work, m.maxBytes, m.eviction, m.revision, m.floor, m.leases, m.watches, m.jumps, m.trimLag,
 	} {
 		ch <- d
 	}
@@ -60,6 +61,7 @@ func (m namespaceMetrics) collect(ch chan<- prometheus.Metric, t *term) {
 		}
 		export(m.reads, n.Usage.ReadsPerSecond)
 		export(m.writes, n.Usage.WritesPerSecond)
+		export(m.work, n.Usage.RequestUnitsPerSecond)
 		if n.Usage.Counted {
 			export(m.keys, float64(n.Usage.Keys))
 			export(m.bytes, float64(n.Usage.StorageBytes))

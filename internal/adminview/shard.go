@@ -21,6 +21,7 @@ type Shard struct {
 	RaftTerm
 	Keys     uint64    `json:"keys"`
 	Bytes    uint64    `json:"bytes"`
+	Work     float32   `json:"request_units_per_second"`
 	Outage   string    `json:"outage,omitempty"` // why the shard is down
 	Replicas []Replica `json:"replicas"`
 	// Parent is the shard whose split created this one.
@@ -74,6 +75,7 @@ func ShardOf(s *pdpb.ShardStatus) Shard {
 		LeaderStore: uint64(leader.Store()),
 		Leader:      leader.String(),
 		RaftTerm:    TermOf(s.GetRoute().GetTerm()),
+		Work:        s.GetRequestUnitsPerSecond(),
 		Outage:      s.GetOutage(),
 		Replicas:    []Replica{},
 		Parent:      s.GetShard().GetParent(),

@@ -93,8 +93,8 @@ func (v *View) Namespaces(now time.Time) []*pdpb.NamespaceStatus {
 	return all
 }
 
-// namespaceUsage returns the usage of each namespace, by ID. Traffic is summed over all routers. The amount of stored
-// data comes from the router that counted it last.
+// namespaceUsage returns the usage of each namespace, by ID. Traffic is summed over all routers and stores. The amount of
+// stored data comes from the router that counted it last.
 func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 	all, records := map[uint64]*pdpb.NamespaceUsage{}, map[uint64]*pdpb.Namespace{}
 	for _, n := range v.namespaces.records {
@@ -116,6 +116,7 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 				sum.ReadsPerSecond += u.ReadsPerSecond
 				sum.WritesPerSecond += u.WritesPerSecond
 				sum.BytesPerSecond += u.BytesPerSecond
+				sum.RequestUnitsPerSecond += u.ReadsPerSecond + u.WritesPerSecond
 				sum.Throttled = sum.Throttled || u.Throttled
 				addSpreadReport(sum, u, records[u.Id].Spreading, sinceReport)
 				addEtcdReport(sum, u, records[u.Id], sinceReport)
@@ -126,7 +127,24 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 			}
 		}
 	}
+	extra := v.extraWork(now)
+	for _, n := range v.namespaces.records {
+		all[n.Id].RequestUnitsPerSecond += extra[n.Name]
+	}
 	return all
+}
+
+// extraWork returns the request units per second that each namespace causes beyond one for each request, by name.
+func (v *View) extraWork(now time.Time) map[string]float64 {
+	extra := map[string]float64{}
+	for _, s := range v.stores {
+		if v.connected(s, now) {
+			for _, n := range s.stats.GetNamespaces() {
+				extra[n.Name] += float64(n.ExtraUnitsPerSecond)
+			}
+		}
+	}
+	return extra
 }
 
 // addEtcdReport sums the watches of an etcd, and keeps its newest state. The lag is the longest, because a router that has

@@ -10,14 +10,13 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// NamespaceInfo describes a namespace whose keys all have the same hash, and so lie in one shard. Its size and
-// traffic come from the routers' reports.
+// NamespaceInfo describes a namespace whose keys all have the same hash, and so lie in one shard.
 type NamespaceInfo struct {
 	Name string
 	Hash partition.Hash
 	// Bytes is the namespace's size before compression, so it is only roughly comparable to the size of a shard.
 	Bytes uint64
-	// Heat is the namespace's traffic, in requests per second.
+	// Heat is the namespace's work, in request units per second.
 	Heat float64
 	// Etcd is set for an etcd, which cannot be spread.
 	Etcd bool
@@ -30,7 +29,7 @@ func (v *View) namespacesByHash(now time.Time) (all []NamespaceInfo) {
 	for _, n := range v.namespaces.records {
 		if u := usage[n.Id]; !n.Spread && !n.Removing {
 			all = append(all, NamespaceInfo{
-				Name: n.Name, Hash: partition.Hash(hashOf(n)), Bytes: u.StorageBytes, Heat: u.ReadsPerSecond + u.WritesPerSecond, Etcd: n.Etcd,
+				Name: n.Name, Hash: partition.Hash(hashOf(n)), Bytes: u.StorageBytes, Heat: u.RequestUnitsPerSecond, Etcd: n.Etcd,
 			})
 		}
 	}

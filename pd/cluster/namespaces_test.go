@@ -23,3 +23,14 @@ func TestTheUsageOfANamespaceIsTheTrafficOfAllRoutersAndTheLatestCount(t *testin
 		t.Errorf("its shard has %+v", in)
 	}
 }
+
+func TestTheHeatOfANamespaceIsItsRequestsAndTheExtraWorkOfTheStores(t *testing.T) {
+	w := newWorld(t)
+	w.form()
+	w.namespaces.records = []*pdpb.Namespace{{Id: 7, Name: "shop"}}
+	w.attach(&pdpb.RouterState{Instance: "a", Namespaces: []*pdpb.NamespaceUsage{{Id: 7, ReadsPerSecond: 2, WritesPerSecond: 3}}})
+	w.stores[1].stats = &pdpb.StoreStats{Namespaces: []*pdpb.NamespaceWork{{Name: "removed", ExtraUnitsPerSecond: 9}, {Name: "shop", ExtraUnitsPerSecond: 600}}}
+	if all := w.namespacesByHash(w.now); len(all) != 1 || all[0].Heat != 605 {
+		t.Errorf("got %+v, want a heat of 605", all)
+	}
+}

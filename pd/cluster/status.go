@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -187,6 +188,7 @@ func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardSt
 	reporting := v.reporting(ids)
 	for _, sh := range v.listed(ids) {
 		status := &pdpb.ShardStatus{Shard: sh.record, Route: v.shownRoute(sh, now), Split: v.SplitProgress(sh.id(), now)}
+		status.RequestUnitsPerSecond = float32(math.Round(sh.traffic.heat))
 		for _, s := range reporting[sh.id()] {
 			status.Replicas = append(status.Replicas, &pdpb.ReplicaStatus{
 				Store:     s.record.Id,

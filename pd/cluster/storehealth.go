@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -74,26 +75,21 @@ func (v *View) updateMedianWrite() {
 	}
 }
 
-// traffic holds the reads and writes per second that a shard's leader serves, smoothed over about ten seconds.
+// traffic holds the load of a shard's leader, smoothed over about ten seconds.
 type traffic struct {
-	leader        uint64 // the replica whose counters were last seen
-	at            time.Time
-	readsServed   uint64
-	writesServed  uint64
-	reads, writes float64
+	leader uint64 // the replica whose counters were last seen
+	at     time.Time
+	served work.Units
+	// heat is in request units per second.
+	heat float64
 }
 
-// observe updates the read and write rates from the counters in a leader's report. The first report of a new leader
-// leaves the rates unchanged, because there are no earlier counters to compare it with.
+// observe updates the load from the counters in a leader's report. The first report of a new leader
+// leaves it unchanged, because there are no earlier counters to compare it with.
 func (t *traffic) observe(r *pdpb.ReplicaReport, now time.Time) {
-	elapsed := now.Sub(t.at).Seconds()
-	if same := t.leader == r.Peer && r.ReadsServed >= t.readsServed && r.WritesServed >= t.writesServed; same && elapsed > 0 {
-		part := min(1, elapsed/10)
-		t.reads += part * (float64(r.ReadsServed-t.readsServed)/elapsed - t.reads)
-		t.writes += part * (float64(r.WritesServed-t.writesServed)/elapsed - t.writes)
+	elapsed, served := now.Sub(t.at).Seconds(), work.Served(r.ReadsServed+r.WritesServed, r.ExtraWork)
+	if t.leader == r.Peer && served >= t.served && elapsed > 0 {
+		t.heat += min(1, elapsed/10) * ((served-t.served).Requests()/elapsed - t.heat)
 	}
-	t.leader = r.Peer
-	t.at = now
-	t.readsServed = r.ReadsServed
-	t.writesServed = r.WritesServed
+	t.leader, t.at, t.served = r.Peer, now, served
 }

@@ -98,8 +98,8 @@ type ShardInfo struct {
 	Blocked string
 
 	Bytes uint64
-	// Reads and Writes are requests per second, as the leader counts them.
-	Reads, Writes float64
+	// Heat is the work of the shard's leader, in request units per second (see package work).
+	Heat float64
 
 	Split SplitInfo
 }
@@ -269,6 +269,3 @@ func (sh *ShardInfo) LiveVoters() []ident.StoreID {
 	}
 	return stores
 }
-
-// Heat is the shard's traffic in requests per second.
-func (sh *ShardInfo) Heat() float64 { return sh.Reads + sh.Writes }

@@ -111,8 +111,7 @@ func (v *View) shardInfo(sh *shard, links BrokenLinks, now time.Time) ShardInfo 
 		Conf:       sh.leaderView.conf.index,
 		Joint:      joint(sh.leaderView.peers),
 		Blocked:    sh.whyBlocked(),
-		Reads:      sh.traffic.reads,
-		Writes:     sh.traffic.writes,
+		Heat:       sh.traffic.heat,
 		Split:      v.splitInfo(sh, now),
 	}
 	info.Hosts = make([]ident.StoreID, len(sh.record.Stores))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -300,24 +301,24 @@ func TestTrafficComesFromLeaderReports(t *testing.T) {
 		w.pass(time.Second)
 		served += 500
 		r := running(1, 1, 1, 1)
-		r.WritesServed, r.ReadsServed = served, 2*served
+		r.WritesServed, r.ReadsServed, r.ExtraWork = served, 2*served, 3*served*uint64(work.Request)
 		w.report(1, false, r)
 	}
-	if sh := w.Survey(w.now).Shard(1); sh.Writes < 450 || sh.Writes > 550 || sh.Reads < 900 || sh.Reads > 1100 {
-		t.Errorf("%v writes/s, %v reads/s", sh.Writes, sh.Reads)
+	if sh := w.Survey(w.now).Shard(1); sh.Heat < 2900 || sh.Heat > 3100 {
+		t.Errorf("%v request units/s, want 3000", sh.Heat)
 	}
 	r := running(1, 1, 1, 1) // its process restarted
 	w.pass(time.Second)
 	w.report(1, false, r)
-	if sh := w.Survey(w.now).Shard(1); sh.Writes > 550 {
-		t.Errorf("%v writes/s after the counters restarted", sh.Writes)
+	if sh := w.Survey(w.now).Shard(1); sh.Heat < 0 || sh.Heat > 3100 {
+		t.Errorf("%v request units/s after the counters restarted", sh.Heat)
 	}
 	for range 60 { // an idle replica is not listed again
 		w.pass(time.Second)
 		w.report(1, false)
 	}
-	if sh := w.Survey(w.now).Shard(1); sh.Heat() > 10 {
-		t.Errorf("%v requests/s after a minute without any", sh.Heat())
+	if sh := w.Survey(w.now).Shard(1); sh.Heat > 10 {
+		t.Errorf("%v request units/s after a minute without any", sh.Heat)
 	}
 }
 

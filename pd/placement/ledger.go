@@ -13,7 +13,7 @@ type Account struct {
 	Bytes             float64
 	// FromIsolations counts the replicas for which [Ledger.FromIsolation] holds.
 	FromIsolations int
-	// Heat is the traffic of the shards that the store leads, in requests per second.
+	// Heat is the traffic of the shards that the store leads, in request units per second.
 	Heat float64
 	// Incoming and Outgoing count the snapshots to and from the store. The field IncomingBytes is the data that the
 	// store has yet to receive. The field Transfers counts the leader transfers to or from the store.
@@ -75,7 +75,7 @@ func newLedger(survey *cluster.Survey) *Ledger {
 		}
 		if at := survey.Place(leader); leader != 0 && at >= 0 {
 			l.Accounts[at].Leaders++
-			l.Accounts[at].Heat += sh.Heat()
+			l.Accounts[at].Heat += sh.Heat
 		}
 		if sh.Split.Running {
 			l.PutSplit(survey, sh)
@@ -149,7 +149,7 @@ func (l *Ledger) FromIsolation(sh *cluster.ShardInfo) bool {
 func (l *Ledger) PutLeader(survey *cluster.Survey, on ident.StoreID, sh *cluster.ShardInfo, n int) {
 	if at := survey.Place(on); at >= 0 {
 		l.Accounts[at].Leaders += n
-		l.Accounts[at].Heat += float64(n) * sh.Heat()
+		l.Accounts[at].Heat += float64(n) * sh.Heat
 		l.Accounts[at].Transfers++
 	}
 }

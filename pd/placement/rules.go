@@ -52,7 +52,7 @@ type Rules struct {
 	// Raft log.
 	DeadAfter time.Duration
 	// HotShare and HotFloor decide when a store is hot, so that leaders are moved away from it. The traffic of its
-	// leaders must exceed two thresholds: HotShare times the mean of all stores, and HotFloor requests per second.
+	// leaders must exceed two thresholds: HotShare times the mean of all stores, and HotFloor request units per second.
 	// The defaults are 1.5 and 1000.
 	HotShare, HotFloor float64
 
@@ -73,7 +73,7 @@ type Rules struct {
 	// These thresholds make shards split early while there are too few shards to spread the load over all stores.
 	// They apply only to the shards with the largest hash ranges. Such a shard splits in either of two cases:
 	//   - Its size reaches SplitSpreadBytes. Default 1 GiB.
-	//   - Its requests per second stay at SplitSpreadRate or above for the duration SplitWindow. Default 5000.
+	//   - Its request units per second stay at SplitSpreadRate or above for the duration SplitWindow. Default 5000.
 	SplitSpreadBytes uint64
 	SplitSpreadRate  float64
 	// SplitMaxReplicas stops automatic splits on a store that has this many replicas. Default 32. More shards cost

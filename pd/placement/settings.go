@@ -57,7 +57,7 @@ func Settings() []Setting {
 		{"store.down-after", "silence after which a store counts as down and is rebuilt elsewhere", func(r *Rules) any { return &r.DownAfter }},
 		{"replica.dead-after", "how long a replica may be missing on a connected store before it is replaced", func(r *Rules) any { return &r.DeadAfter }},
 		{"hot.share", "multiple of the mean traffic from which a store is hot", func(r *Rules) any { return &r.HotShare }},
-		{"hot.floor", "requests per second below which nothing is hot", func(r *Rules) any { return &r.HotFloor }},
+		{"hot.floor", "request units per second below which nothing is hot", func(r *Rules) any { return &r.HotFloor }},
 		{"verify.interval", "time after which the replicas of a shard are read and compared again", func(r *Rules) any { return &r.VerifyInterval }},
 		{"level.raise-after", "time after the last start of a process, or exit of an old one, until the feature level is raised; or off", func(r *Rules) any {
 			return orOff{&r.RaiseAfter}
@@ -73,7 +73,7 @@ func Settings() []Setting {
 		},
 		{
 			"split.spread-rate",
-			"requests per second from which a shard splits if there are fewer than four per store; namespaces are separated from a tenth of it",
+			"request units per second from which a shard splits if there are fewer than four per store; namespaces are separated from a tenth of it",
 			func(r *Rules) any { return &r.SplitSpreadRate },
 		},
 		{"split.max-replicas", "replicas per store at which automatic splits stop", func(r *Rules) any { return &r.SplitMaxReplicas }},

@@ -13,7 +13,7 @@ func big(zones int) *model {
 	m := newModel(0, 0).joinInZones(1000, zones).bootstrap(10_000, 0)
 	dice := rand.New(rand.NewPCG(3, 4))
 	for _, sh := range m.shards {
-		sh.Bytes, sh.Writes = 1<<20+dice.Uint64N(1<<26), dice.Float64()*100
+		sh.Bytes, sh.Heat = 1<<20+dice.Uint64N(1<<26), dice.Float64()*100
 	}
 	return m
 }
@@ -24,7 +24,7 @@ func uneven() *model {
 	for range 10_000 {
 		a := dice.IntN(1000)
 		sh := m.addShard(1<<20+dice.Uint64N(1<<26), a+1, (a+1+dice.IntN(400))%1000+1, (a+450+dice.IntN(400))%1000+1)
-		sh.Writes = dice.Float64() * 100
+		sh.Heat = dice.Float64() * 100
 	}
 	return m
 }

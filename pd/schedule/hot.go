@@ -25,7 +25,7 @@ func planHot(ps *pass) {
 	ps.coolByReplica(from, limit)
 }
 
-// hottest returns the index of the store whose leaders get the most requests per second. It also returns the rate
+// hottest returns the index of the store whose leaders serve the most request units per second. It also returns the rate
 // above which a store counts as hot. The index is -1 if no store exceeds that rate.
 func (ps *pass) hottest() (hottest int, limit float64) {
 	hottest = -1
@@ -38,7 +38,7 @@ func (ps *pass) hottest() (hottest int, limit float64) {
 	return hottest, limit
 }
 
-// heatLimit returns the traffic, in requests per second, above which a store counts as hot.
+// heatLimit returns the traffic, in request units per second, above which a store counts as hot.
 func (ps *pass) heatLimit() float64 { return max(ps.Rules.HotFloor, ps.Rules.HotShare*ps.meanHeat()) }
 
 // fillLimit returns the request rate up to which a store may be given more leaders. It lies between the mean rate of
@@ -62,12 +62,12 @@ func (ps *pass) meanHeat() float64 {
 // wouldBeHot reports whether a store would have too much traffic if it also led the given shard. Such a store should
 // not get the leader, because the "hot" scheduler would then move leaders off it again.
 func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo, limit float64) bool {
-	return !ps.cold(sh) && ps.Accounts[at].Heat+sh.Heat() > limit
+	return !ps.cold(sh) && ps.Accounts[at].Heat+sh.Heat > limit
 }
 
 // cold reports whether a shard has next to no traffic. It uses a threshold, because a smoothed rate never quite
 // reaches zero.
-func (ps *pass) cold(sh *cluster.ShardInfo) bool { return sh.Heat() <= ps.coldRate }
+func (ps *pass) cold(sh *cluster.ShardInfo) bool { return sh.Heat <= ps.coldRate }
 
 // The method "cools" reports whether a leader transfer would spread the traffic (heat) better. The target store must
 // end up with less than 90% of the source store's current traffic.
@@ -75,7 +75,7 @@ func (ps *pass) cold(sh *cluster.ShardInfo) bool { return sh.Heat() <= ps.coldRa
 // An almost idle shard never qualifies. Moving it would not help, and the scheduler that balances leader counts could
 // move it back.
 func (ps *pass) cools(sh *cluster.ShardInfo, from, to int) bool {
-	return sh.Heat() > 2*ps.coldRate && ps.Accounts[to].Heat+sh.Heat() < 0.9*ps.Accounts[from].Heat
+	return sh.Heat > 2*ps.coldRate && ps.Accounts[to].Heat+sh.Heat < 0.9*ps.Accounts[from].Heat
 }
 
 // coolByLeader chooses a leader transfer that takes traffic off a hot store. It picks the busiest shard that has a
@@ -86,13 +86,13 @@ func (ps *pass) coolByLeader(from int, limit float64) (shard, to int) {
 	shard = -1
 	for _, i := range led[from] {
 		sh := &ps.Shards[i]
-		if !ps.movable(int(i)) || (shard >= 0 && sh.Heat() <= ps.Shards[shard].Heat()) {
+		if !ps.movable(int(i)) || (shard >= 0 && sh.Heat <= ps.Shards[shard].Heat) {
 			continue
 		}
 		q := &placement.Question{Shard: sh}
 		for j := range sh.Peers {
 			at := ps.Place(sh.Peers[j].Store())
-			if at >= 0 && ps.AdmitsLeader(q, at) && ps.Accounts[at].Heat+sh.Heat() <= limit && ps.cools(sh, from, at) {
+			if at >= 0 && ps.AdmitsLeader(q, at) && ps.Accounts[at].Heat+sh.Heat <= limit && ps.cools(sh, from, at) {
 				shard, to = int(i), at
 			}
 		}
@@ -108,7 +108,7 @@ func (ps *pass) coolByReplica(from int, limit float64) {
 	best, target := -1, -1
 	for _, i := range led[from] {
 		sh := &ps.Shards[i]
-		if !ps.movable(int(i)) || (best >= 0 && sh.Heat() <= ps.Shards[best].Heat()) {
+		if !ps.movable(int(i)) || (best >= 0 && sh.Heat <= ps.Shards[best].Heat) {
 			continue
 		}
 		if to := ps.coolest(sh, from, limit); to >= 0 {
@@ -131,7 +131,7 @@ func (ps *pass) coolest(sh *cluster.ShardInfo, from int, limit float64) int {
 		if ps.Stores[at].KeptFromLeading() || (best >= 0 && ps.Accounts[at].Heat >= ps.Accounts[best].Heat) {
 			continue
 		}
-		if ps.Accounts[at].Heat+sh.Heat() <= limit && ps.cools(sh, from, at) && ps.Admits(q, at) && ps.Proximity(at, q.Staying) <= ps.Proximity(from, q.Staying) {
+		if ps.Accounts[at].Heat+sh.Heat <= limit && ps.cools(sh, from, at) && ps.Admits(q, at) && ps.Proximity(at, q.Staying) <= ps.Proximity(from, q.Staying) {
 			best = at
 		}
 	}
@@ -139,7 +139,7 @@ func (ps *pass) coolest(sh *cluster.ShardInfo, from int, limit float64) int {
 }
 
 func (ps *pass) heatOf(at int) string {
-	return fmt.Sprintf("store %v leads %.0f requests/s, more than %.0f", ps.Stores[at].ID, ps.Accounts[at].Heat, ps.heatLimit())
+	return fmt.Sprintf("store %v leads %.0f request units/s, more than %.0f", ps.Stores[at].ID, ps.Accounts[at].Heat, ps.heatLimit())
 }
 
 func explainHot(ps *pass, sh *cluster.ShardInfo) {
@@ -147,11 +147,11 @@ func explainHot(ps *pass, sh *cluster.ShardInfo) {
 		return
 	}
 	at := ps.Place(sh.Leader.Store())
-	ps.say("it has %.0f requests/s; its leader's store leads %.0f in all and would be hot from %.0f", sh.Heat(), ps.Accounts[at].Heat, ps.heatLimit())
+	ps.say("it has %.0f request units/s; its leader's store leads %.0f in all and would be hot from %.0f", sh.Heat, ps.Accounts[at].Heat, ps.heatLimit())
 }
 
 func explainHotOf(ps *pass, at int) {
-	ps.say("it leads %.0f requests/s; it would be hot from %.0f", ps.Accounts[at].Heat, ps.heatLimit())
+	ps.say("it leads %.0f request units/s; it would be hot from %.0f", ps.Accounts[at].Heat, ps.heatLimit())
 	if from, limit := ps.hottest(); from == at {
 		if i, to := ps.coolByLeader(from, limit); i >= 0 {
 			ps.say("it can hand shard %v to store %v", ps.Shards[i].ID, ps.Stores[to].ID)

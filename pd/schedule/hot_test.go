@@ -6,7 +6,7 @@ import "testing"
 func TestIdleShardsStayOnAHotStore(t *testing.T) {
 	m := newModel(3, 15)
 	settle(t, m)
-	m.shards[0].Writes = 5000
+	m.shards[0].Heat = 5000
 	settle(t, m)
 	if n := m.planned["hot"]; n > 0 {
 		t.Errorf("%d moves for traffic that no move can spread", n)

@@ -62,7 +62,7 @@ func (ps *pass) findHotNamespaces() (all []health.Issue) {
 			}
 			all = append(all, health.Issue{
 				Kind: pdpb.NoticeNamespaceHot, Notice: true, Shard: sh.ID, Store: sh.Leader.Store(),
-				What: fmt.Sprintf("namespace %s sends %.0f requests/s to shard %v, %s, and no split can divide it", n.Name, n.Heat, sh.ID, why),
+				What: fmt.Sprintf("namespace %s sends %.0f request units/s to shard %v, %s, and no split can divide it", n.Name, n.Heat, sh.ID, why),
 				Todo: todo,
 			})
 			break
@@ -73,7 +73,7 @@ func (ps *pass) findHotNamespaces() (all []health.Issue) {
 
 func (ps *pass) whyHot(sh *cluster.ShardInfo, n cluster.NamespaceInfo) string {
 	switch store, window := sh.Leader.Store(), ps.Rules.SplitWindow; {
-	case n.Heat >= max(ps.Rules.SplitSpreadRate, hotShare*sh.Heat()) && ps.history.overloadedWithin(store, window):
+	case n.Heat >= max(ps.Rules.SplitSpreadRate, hotShare*sh.Heat) && ps.history.overloadedWithin(store, window):
 		return fmt.Sprintf("whose store %v was overloaded", store)
 	case ps.history.namespaceHotFor(n.Name) >= window:
 		return fmt.Sprintf("has stayed above %d times split.spread-rate for %v", hotFactor, window)

@@ -68,7 +68,7 @@ const (
 	// largeShare is the fraction of split.bytes from which a namespace is large.
 	largeShare = 0.75
 	// hotFactor is the multiple of split.spread-rate from which a namespace is hot without an overload. By default that
-	// is 15,000 requests per second. One shard serves about 19,000 SETs of 64 clients on two shared cores.
+	// is 15,000 request units per second. One shard serves about 19,000 SETs of 64 clients on two shared cores.
 	hotFactor = 3
 	// hotShare is the minimum fraction of a shard's requests that a namespace must get to count as the cause of an
 	// overload.

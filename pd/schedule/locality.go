@@ -20,7 +20,7 @@ const LocalityScheduler = "locality"
 // one run of the schedulers. See Locality for the rules.
 type localityPlanner struct {
 	*pass
-	// fillTo is the most requests per second that a store may reach by receiving leaders. The value is computed once
+	// fillTo is the most request units per second that a store may reach by receiving leaders. The value is computed once
 	// per run, because moving leaders does not affect it.
 	fillTo float64
 }
@@ -48,7 +48,7 @@ func (p localityPlanner) misplaced() (shards []int) {
 			shards = append(shards, i)
 		}
 	}
-	slices.SortStableFunc(shards, func(a, b int) int { return cmp.Compare(p.Shards[b].Heat(), p.Shards[a].Heat()) })
+	slices.SortStableFunc(shards, func(a, b int) int { return cmp.Compare(p.Shards[b].Heat, p.Shards[a].Heat) })
 	return shards
 }
 
@@ -102,8 +102,8 @@ func (p localityPlanner) try(h handover) bool {
 	sh, to := &p.Shards[h.shard], p.Stores[h.to].ID
 	displaced, ok := p.displace(h)
 	if !ok {
-		return p.say("store %v is nearer, but balance comes first: it would lead %.0f requests/s, and takes leaders up to %.0f",
-			to, p.Accounts[h.to].Heat+sh.Heat(), p.fillTo)
+		return p.say("store %v is nearer, but balance comes first: it would lead %.0f request units/s, and takes leaders up to %.0f",
+			to, p.Accounts[h.to].Heat+sh.Heat, p.fillTo)
 	}
 	for _, d := range displaced {
 		if !p.transfer(d, fmt.Sprintf("shard %v makes way on store %v for shard %v, whose traffic is near", p.Shards[d.shard].ID, to, sh.ID)) {

@@ -19,15 +19,15 @@ func (p projection) heat(at int) float64 { return p.Accounts[at].Heat + p.gain[a
 // book simulates the leader transfer h. It subtracts the shard's traffic from the old leader's store, and adds it to
 // the new leader's store. A sign of 1 applies the transfer, and -1 undoes it.
 func (p projection) book(h handover, sign float64) {
-	p.gain[h.from] -= sign * p.Shards[h.shard].Heat()
-	p.gain[h.to] += sign * p.Shards[h.shard].Heat()
+	p.gain[h.from] -= sign * p.Shards[h.shard].Heat
+	p.gain[h.to] += sign * p.Shards[h.shard].Heat
 }
 
 // hasHeadroom reports whether the target store of the leader transfer h can take the shard's traffic. If the store
 // got too busy, the "hot" scheduler might undo the transfer. The caller must first call p.book, to add the shard's
 // traffic to the store.
 func (p projection) hasHeadroom(h handover) bool {
-	shard, all := p.Shards[h.shard].Heat(), p.heat(h.to)
+	shard, all := p.Shards[h.shard].Heat, p.heat(h.to)
 	// Accept the store even above its traffic limit if almost all the traffic comes from this one shard. Any other
 	// store would be about as busy with that leader.
 	return all <= p.fillTo || all-shard <= negligibleShare*shard
@@ -45,7 +45,7 @@ func (p localityPlanner) displace(h handover) (displaced []handover, ok bool) {
 		return nil, true
 	}
 	_, led := p.shardsOf()
-	others := slices.SortedStableFunc(slices.Values(led[h.to]), func(a, b int32) int { return cmp.Compare(p.Shards[b].Heat(), p.Shards[a].Heat()) })
+	others := slices.SortedStableFunc(slices.Values(led[h.to]), func(a, b int32) int { return cmp.Compare(p.Shards[b].Heat, p.Shards[a].Heat) })
 	for _, i := range others {
 		if !p.probe() {
 			break
@@ -69,7 +69,7 @@ func (p projection) coolestTarget(i int, arriving handover) int {
 	if !p.movable(i) || p.cold(sh) {
 		return -1
 	}
-	outweighed := p.Shards[arriving.shard].Heat() > outweighFactor*p.Accounts[arriving.to].Heat
+	outweighed := p.Shards[arriving.shard].Heat > outweighFactor*p.Accounts[arriving.to].Heat
 	for j := range sh.Peers {
 		store := sh.Peers[j].Store()
 		d := handover{i, arriving.to, p.Place(store)}

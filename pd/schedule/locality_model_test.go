@@ -60,7 +60,7 @@ func (m *routedModel) sendToAll(rates ...float64) {
 func (m *routedModel) pass(seconds int) {
 	for range seconds {
 		for _, sh := range m.shards {
-			sh.Reads *= 0.9
+			sh.Heat *= 0.9
 		}
 		m.origins.Routers = nil
 		for _, r := range m.routers {
@@ -81,7 +81,7 @@ func (m *routedModel) serve(r *mRouter) cluster.RouterInfo {
 	traffic := &pdpb.RouterTraffic{Kernel: r.kernel, Labels: r.labels, Rates: map[uint64]float32{}, RatePerSample: float32(1 / covered)}
 	for _, sh := range m.shards {
 		requests := r.rates[sh.ID] * (1 + m.noise*(2*m.random.Float64()-1))
-		sh.Reads += 0.1 * requests
+		sh.Heat += 0.1 * requests
 		r.windows[1][sh.ID] += requests
 		traffic.Rates[uint64(sh.ID)] = float32((r.windows[0][sh.ID] + r.windows[1][sh.ID]) / covered)
 	}

@@ -102,7 +102,7 @@ type pass struct {
 	// probes is how many more search steps the current scheduler may take in this run. The limit bounds the time that
 	// is spent on searching when no useful move exists.
 	probes int
-	// coldRate is a number of requests per second. A shard with no more traffic than this counts as almost idle.
+	// coldRate is a number of request units per second. A shard with no more traffic than this counts as almost idle.
 	coldRate float64
 
 	// held[i] lists the shards that have a replica on store i, and led[i] lists the shards that store i leads. Stores
@@ -132,7 +132,7 @@ func open(in Input) *pass {
 	in.Controller.Book(ps.PlanContext)
 	for i := range ps.Shards {
 		ps.busy[i] = in.Controller.On(ps.Shards[i].ID) != nil
-		ps.coldRate += coldShare * ps.Shards[i].Heat() / float64(len(ps.Shards))
+		ps.coldRate += coldShare * ps.Shards[i].Heat / float64(len(ps.Shards))
 	}
 	return ps
 }

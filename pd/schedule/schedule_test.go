@@ -328,15 +328,15 @@ func TestHotShardsAreSpread(t *testing.T) {
 	m := newModel(4, 64)
 	settle(t, m)
 	for _, sh := range m.shards {
-		sh.Writes = 10
+		sh.Heat = 10
 		if sh.Leader.Store() == 1 {
-			sh.Writes = 1000
+			sh.Heat = 1000
 		}
 	}
 	settle(t, m)
 	heat := map[ident.StoreID]float64{}
 	for _, sh := range m.shards {
-		heat[sh.Leader.Store()] += sh.Writes
+		heat[sh.Leader.Store()] += sh.Heat
 	}
 	for s, h := range heat {
 		if h > 1.5*16480/4 {

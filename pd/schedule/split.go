@@ -161,7 +161,7 @@ func (sp *splitter) reason(sh *cluster.ShardInfo) (_ splitReason, due bool) {
 	case sp.spreads(sh):
 		load := "has " + humanize.IBytes(sh.Bytes)
 		if sh.Bytes < sp.Rules.SplitSpreadBytes {
-			load = fmt.Sprintf("serves %.0f requests/s", sh.Heat())
+			load = fmt.Sprintf("serves %.0f request units/s", sh.Heat)
 		}
 		return splitReason{text: fmt.Sprintf("to spread: %s, and it %s", sp.counts(), load)}, true
 	case sp.oversized(sh) && sp.splitHelps(sh):

@@ -47,11 +47,11 @@ func (sp *splitter) whyNotSpread(sh *cluster.ShardInfo) string {
 	case !sp.amongWidest(sh):
 		return "other shards have wider ranges, and split first"
 	case busy > 0:
-		return fmt.Sprintf("it has served %.0f requests/s or more for %v, and split.window is %v",
+		return fmt.Sprintf("it has served %.0f request units/s or more for %v, and split.window is %v",
 			sp.Rules.SplitSpreadRate, busy.Round(time.Second), sp.Rules.SplitWindow)
 	}
-	return fmt.Sprintf("it has %s (split.spread-bytes is %s) and serves %.0f requests/s (split.spread-rate is %.0f)",
-		humanize.IBytes(sh.Bytes), humanize.IBytes(sp.Rules.SplitSpreadBytes), sh.Heat(), sp.Rules.SplitSpreadRate)
+	return fmt.Sprintf("it has %s (split.spread-bytes is %s) and serves %.0f request units/s (split.spread-rate is %.0f)",
+		humanize.IBytes(sh.Bytes), humanize.IBytes(sp.Rules.SplitSpreadBytes), sh.Heat, sp.Rules.SplitSpreadRate)
 }
 
 func (sp *splitter) whyNotBySize(sh *cluster.ShardInfo) string {

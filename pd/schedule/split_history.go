@@ -34,7 +34,7 @@ type History struct {
 	lastOldShard ident.ShardID
 }
 
-// window holds the cluster's request counts for one period. "requests" is the total. firstPages counts the requests
+// window holds the cluster's request counts for one period. "requests" is all work in request units. firstPages counts the requests
 // for the first page of a scan. A cluster-wide scan sends one of those to every shard.
 type window struct {
 	began                time.Time
@@ -102,13 +102,13 @@ func increase(before, now uint64) uint64 {
 	return now - before
 }
 
-// observeShards records which shards are busy, and returns the cluster's requests per second.
+// observeShards records which shards are busy, and returns the cluster's request units per second.
 func (h *History) observeShards(survey *cluster.Survey, rules placement.Rules) (rate float64) {
 	busy := map[ident.ShardID]time.Time{}
 	for i := range survey.Shards {
 		sh := &survey.Shards[i]
-		rate += sh.Heat()
-		if sh.Heat() < rules.SplitSpreadRate {
+		rate += sh.Heat
+		if sh.Heat < rules.SplitSpreadRate {
 			continue
 		}
 		since, known := h.busySince[sh.ID]
@@ -161,7 +161,7 @@ func (h *History) overloadedWithin(store ident.StoreID, d time.Duration) bool {
 
 // scans returns the load that cluster-wide scans cause. Each such scan requests a first page of keys from every
 // shard.
-//   - "share" is the fraction of all requests that ask for a first page.
+//   - "share" is the fraction of all work that goes into first pages, at one request unit each.
 //   - "rate" is the number of first pages per second.
 //   - "over" is the length of the measured period.
 func (h *History) scans() (share, rate float64, over time.Duration) {

@@ -99,7 +99,7 @@ func (m *model) replaceByChildren(parent *mShard) {
 	first.oneTag = parent.oneTag
 	whole, cut := parent.Split.Range, m.cuts[parent.ID]
 	for child, r := range map[*mShard]partition.Range{first: {First: whole.First, Last: cut}, second: {First: cut + 1, Last: whole.Last}} {
-		child.Writes = parent.Writes / 2
+		child.Heat = parent.Heat / 2
 		child.Split = cluster.SplitInfo{
 			Range: r, ParentBytes: parent.Bytes, SiblingBytes: parent.Bytes - child.Bytes, SiblingHashes: cluster.Width(whole) - cluster.Width(r),
 			Namespaces: slices.DeleteFunc(slices.Clone(parent.Split.Namespaces), func(n cluster.NamespaceInfo) bool { return !r.Contains(n.Hash) }),

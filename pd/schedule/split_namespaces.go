@@ -70,7 +70,7 @@ func (sp *splitter) whyNotSeparate(sh *cluster.ShardInfo) string {
 	if heavy := slices.DeleteFunc(slices.Clone(sh.Split.Namespaces), light); len(heavy) > 1 {
 		return "the hashes of the busy or large ones are too close to each other and to an end of the shard's range"
 	}
-	return fmt.Sprintf("fewer than two have %s, or have served %.0f requests/s for %v; `miructl namespace isolate NAME` separates one now",
+	return fmt.Sprintf("fewer than two have %s, or have served %.0f request units/s for %v; `miructl namespace isolate NAME` separates one now",
 		humanize.IBytes(sp.Rules.SplitSpreadBytes), busyNamespaceRate(sp.Rules), sp.Rules.SplitWindow)
 }
 

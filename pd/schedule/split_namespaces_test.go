@@ -58,7 +58,7 @@ func withNamespaces(all ...cluster.NamespaceInfo) *model {
 func TestEachBusyOrLargeNamespaceGetsAnotherShardWithOneSplit(t *testing.T) {
 	m := withNamespaces(namespaceAt("a", 3, 0, 600), namespaceAt("idle", 4, 0, 0), namespaceAt("b", 5, gib, 0), namespaceAt("c", 6, 0, 900))
 	m.runFor(testWindow / 2)
-	if why := m.whySplit(); !strings.Contains(why, "fewer than two have 1.0 GiB, or have served 500 requests/s") {
+	if why := m.whySplit(); !strings.Contains(why, "fewer than two have 1.0 GiB, or have served 500 request units/s") {
 		t.Errorf("before the load has lasted: %s", why)
 	}
 	m.runFor(5 * testWindow)
@@ -144,7 +144,7 @@ func TestANamespaceThatOverloadsItsStoreIsNamed(t *testing.T) {
 	for overloads, want := range []string{"", pdpb.NoticeNamespaceHot} {
 		m := oneLarge()
 		sh := m.shards[0]
-		sh.Bytes, sh.Writes, m.overloads = 1<<20, 50_000, uint64(overloads)
+		sh.Bytes, sh.Heat, m.overloads = 1<<20, 50_000, uint64(overloads)
 		sh.Split.Namespaces = []cluster.NamespaceInfo{{Name: "shop", Heat: 49_000}}
 		m.runFor(testWindow / 4)
 		sh.Leader = sh.Peer(1).ID // the model's overloads are those of store 1
@@ -230,7 +230,7 @@ func TestABusyShardSplitsAfterManyTenants(t *testing.T) {
 	for range 3 {
 		m.join(nil)
 	}
-	m.widest().Writes = 6000
+	m.widest().Heat = 6000
 	settle(t, m)
 	if len(m.attempts) != 1 {
 		t.Errorf("%d attempts", len(m.attempts))

@@ -121,13 +121,13 @@ func TestALargeShardSplitsUnlessSomethingStandsAgainstIt(t *testing.T) {
 		why, notice string
 	}{
 		"nothing":         {arrange: func(*model) {}},
-		"rare scans":      {arrange: func(m *model) { m.firstPages, m.shards[1].Writes = 150, 4000 }},
+		"rare scans":      {arrange: func(m *model) { m.firstPages, m.shards[1].Heat = 150, 4000 }},
 		"scans when idle": {arrange: func(m *model) { m.firstPages = 16 }},
 
 		"off":           {func(m *model) { m.rules.SplitAutoOff = true }, "split.auto is off", pdpb.NoticeSplitOff},
 		"paused":        {func(m *model) { m.paused = []string{SplitScheduler} }, "is paused", ""},
 		"a new driver":  {func(m *model) { m.rules.SplitWindow = time.Hour }, "observes the load for another", ""},
-		"short scans":   {func(m *model) { m.firstPages, m.shards[1].Writes = 400, 4000 }, "short scans were 10 %", pdpb.NoticeSplitUnderScans},
+		"short scans":   {func(m *model) { m.firstPages, m.shards[1].Heat = 400, 4000 }, "short scans were 10 %", pdpb.NoticeSplitUnderScans},
 		"overload":      {func(m *model) { m.overloads = 1 }, "store 1: it was overloaded", ""},
 		"a restart":     {func(m *model) { m.store(2).downSince = m.now.Add(50 * time.Second) }, "store 2: it started", ""},
 		"a slow store":  {func(m *model) { m.store(2).Conditions |= fitness.SlowerThanOthers }, "store 2: it is slow: its writes take", ""},
@@ -171,9 +171,9 @@ func TestScansAreRememberedForADay(t *testing.T) {
 func TestOnlyLastingLoadSpreadsSmallShards(t *testing.T) {
 	m := splitModel(1 << 20)
 	for range 4 {
-		m.shards[0].Writes = 0
+		m.shards[0].Heat = 0
 		m.runFor(time.Second)
-		m.shards[0].Writes = 12_000
+		m.shards[0].Heat = 12_000
 		m.runFor(testWindow - time.Second)
 	}
 	if len(m.attempts) > 0 {
@@ -188,7 +188,7 @@ func TestOnlyLastingLoadSpreadsSmallShards(t *testing.T) {
 
 func TestLoadAloneSplitsNothingWithEnoughShards(t *testing.T) {
 	m := splitModel(slices.Repeat([]uint64{gib}, 12)...)
-	m.shards[0].Writes = 100_000
+	m.shards[0].Heat = 100_000
 	m.runFor(3 * testWindow)
 	if why := m.whySplit(); len(m.attempts) > 0 || !strings.Contains(why, "3 stores have 12 shards, and 4 per store are enough") {
 		t.Errorf("%d attempts: %s", len(m.attempts), why)

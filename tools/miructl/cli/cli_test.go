@@ -132,9 +132,9 @@ func TestStoresAsText(t *testing.T) {
 func TestShardsAsText(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		got := twoShards().start(t).run("shard", "ls")
-		want := `ID   HASHES              LEADER    OTHERS    TERM   GEN   KEYS      SIZE
- 1   00000000-7fffffff   store 1   2 (3)        7     1      5   2.0 KiB
- 2   80000000-ffffffff   none      1 2 (3)      7     1      0       0 B
+		want := `ID   HASHES              LEADER    OTHERS    TERM   GEN   KEYS      SIZE   WORK/S
+ 1   00000000-7fffffff   store 1   2 (3)        7     1      5   2.0 KiB        0
+ 2   80000000-ffffffff   none      1 2 (3)      7     1      0       0 B        0
 `
 		expect(t, got, said{code: 0, out: want})
 	})

@@ -19,7 +19,7 @@ func newHot(e *env) *cobra.Command {
 	var limit int
 	var span time.Duration
 	c := &cobra.Command{
-		Use: "hot", Short: "Show the shards and stores with the most traffic", Args: cobra.NoArgs,
+		Use: "hot", Short: "Show the shards and stores with the most work", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 0 || span <= 0 {
 				return exit.Misuse(fmt.Errorf("--limit %d, --span %v: the limit cannot be negative, and the span must be positive", limit, span))
@@ -70,15 +70,16 @@ func viewHot(before, after []*pdpb.ShardStatus, took time.Duration, limit int) h
 func (v hotView) show(out io.Writer) {
 	var rows []table.Row
 	for _, t := range v.Shards {
-		rows = append(rows, table.Row{t.ID, fmt.Sprintf("store %d", t.Leader), rate(t.Reads), rate(t.Writes)})
+		rows = append(rows, table.Row{t.ID, fmt.Sprintf("store %d", t.Leader), rate(t.Reads), rate(t.Writes), rate(t.Work)})
 	}
-	grid(out, table.Row{"shard", "leader", "reads/s", "writes/s"}, rows, "shard", "reads/s", "writes/s")
+	grid(out, table.Row{"shard", "leader", "reads/s", "writes/s", "work/s"}, rows, "shard", "reads/s", "writes/s", "work/s")
 	fmt.Fprintln(out)
 	rows = nil
 	for _, t := range v.Stores {
-		rows = append(rows, table.Row{t.ID, rate(t.Reads), rate(t.Writes)})
+		rows = append(rows, table.Row{t.ID, rate(t.Reads), rate(t.Writes), rate(t.Work)})
 	}
-	grid(out, table.Row{"store", "reads/s", "writes/s"}, rows, "store", "reads/s", "writes/s")
+	grid(out, table.Row{"store", "reads/s", "writes/s", "work/s"}, rows, "store", "reads/s", "writes/s", "work/s")
+	fmt.Fprintln(out, "\nWork is in request units: a small get or put is 1, and scans, large values and upkeep count for what they cost.")
 }
 
 func rate(perSecond float64) string { return fmt.Sprintf("%.0f", perSecond) }

@@ -49,6 +49,7 @@ type namespaceView struct {
 	Reads     float64            `json:"reads_per_second"`
 	Writes    float64            `json:"writes_per_second"`
 	Bytes     float64            `json:"bytes_per_second"`
+	Work      float64            `json:"request_units_per_second"`
 	Quota     quotaLimitsView    `json:"quota"`
 	Throttled bool               `json:"throttled"`
 	Evicted   uint64             `json:"evicted_keys"`
@@ -82,8 +83,8 @@ func newNamespaceLs(e *env) *cobra.Command {
 			views := viewEach(listed.Namespaces, viewNamespace)
 			slices.SortFunc(views, func(a, b namespaceView) int { return cmp.Compare(a.Name, b.Name) })
 			return e.show(cmd, map[string]any{"namespaces": views}, func(out io.Writer) {
-				header := table.Row{"namespace", "state", "shard", "users", "keys", "size", "reads/s", "writes/s"}
-				grid(out, header, viewEach(views, namespaceView.row), "users", "keys", "size", "reads/s", "writes/s")
+				header := table.Row{"namespace", "state", "shard", "users", "keys", "size", "reads/s", "writes/s", "work/s"}
+				grid(out, header, viewEach(views, namespaceView.row), "users", "keys", "size", "reads/s", "writes/s", "work/s")
 				for _, v := range views {
 					if v.Spreading != nil {
 						fmt.Fprintf(out, "\nnamespace %s is being spread: %s\n", v.Name, v.Spreading)
@@ -135,7 +136,7 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 	v := namespaceView{
 		Name: n.Name, State: "serving", Spread: n.Spread, Shard: s.Shard, Pipelines: pipelinesOrdered, Prefix: string(access.NamespaceOf(n).Prefix()),
 		Users: s.Users, Tokens: s.Tokens, Quota: viewQuotaLimits(n.Quota), Throttled: u.GetThrottled(), Evicted: u.GetEvictedKeys(),
-		Reads: u.GetReadsPerSecond(), Writes: u.GetWritesPerSecond(), Bytes: u.GetBytesPerSecond(),
+		Reads: u.GetReadsPerSecond(), Writes: u.GetWritesPerSecond(), Bytes: u.GetBytesPerSecond(), Work: u.GetRequestUnitsPerSecond(),
 	}
 	if n.Restoring != 0 {
 		v.State = "restoring"
@@ -175,7 +176,7 @@ func (v namespaceView) row() table.Row {
 	if v.Size != nil {
 		keys, size = v.Size.Keys, bytesText(v.Size.Bytes)
 	}
-	return table.Row{v.Name, v.stateText(), shard, v.Users, keys, size, fineRate(v.Reads), fineRate(v.Writes)}
+	return table.Row{v.Name, v.stateText(), shard, v.Users, keys, size, fineRate(v.Reads), fineRate(v.Writes), fineRate(v.Work)}
 }
 
 func (v namespaceView) stateText() string {
@@ -222,6 +223,7 @@ func (v namespaceView) show(out io.Writer) {
 		{"clients", plural.Of(v.Users, "user") + ", " + plural.Of(v.Tokens, "token") + " of other users"},
 		{"size", size},
 		{"load", fmt.Sprintf("%s reads/s, %s writes/s, %s/s", fineRate(v.Reads), fineRate(v.Writes), bytesText(uint64(v.Bytes)))},
+		{"work", fineRate(v.Work) + " request units/s"},
 		{"quota", v.Quota.text()},
 		{"eviction", v.evictionText()},
 	} {

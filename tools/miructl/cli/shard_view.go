@@ -47,16 +47,17 @@ func (v shardsView) show(out io.Writer) {
 	for _, s := range v.Shards {
 		rows = append(rows, table.Row{
 			s.ID, s.RangeFirst + "-" + s.RangeLast, s.leaderText(), s.othersText(), s.TermInGeneration, s.Generation, s.Keys, bytesText(s.Bytes),
+			rate(float64(s.Work)),
 		})
 	}
-	header := table.Row{"id", "hashes", "leader", "others", "term", "gen", "keys", "size"}
+	header := table.Row{"id", "hashes", "leader", "others", "term", "gen", "keys", "size", "work/s"}
 	if slices.ContainsFunc(v.Shards, func(s shardView) bool { return s.splitCell() != "" }) {
 		header = append(header, "splitting")
 		for i, s := range v.Shards {
 			rows[i] = append(rows[i], s.splitCell())
 		}
 	}
-	grid(out, header, rows, "id", "term", "gen", "keys", "size")
+	grid(out, header, rows, "id", "term", "gen", "keys", "size", "work/s")
 }
 
 func (s shardView) leaderText() string {

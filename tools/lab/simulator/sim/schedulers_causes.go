@@ -186,12 +186,12 @@ func (c *causes) paint(survey *cluster.Survey) {
 	survey.Origins = cluster.Origins{Routers: []cluster.RouterInfo{{Traffic: traffic}}}
 	for i := range survey.Shards {
 		sh := &survey.Shards[i]
-		sh.Bytes, sh.Reads, sh.Writes = paintedShardBytes, 100, 0
+		sh.Bytes, sh.Heat = paintedShardBytes, 100
 		if sh.ID == c.large {
 			sh.Bytes = paintedLargeBytes
 		}
 		if slices.Contains(c.busy, sh.ID) {
-			sh.Reads = 2000
+			sh.Heat = 2000
 		}
 		if c.near != 0 {
 			traffic.Rates[uint64(sh.ID)] = 100
