@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
@@ -73,7 +74,7 @@ func (c *cluster) do(r *kvpb.Request) transact.Result {
 
 func (c *cluster) apply(r *kvpb.Request) transact.Result {
 	if r.GetTxn() == nil {
-		return transact.Result{Response: c.data.Do(r)}
+		return transact.Result{Response: withWork(c.data.Do(r))}
 	}
 	got := c.data.Do(&kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: r.GetTxn()}}}).GetLargeTxn()
 	result := transact.Result{Response: &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: got.Txn}}}
@@ -81,6 +82,14 @@ func (c *cluster) apply(r *kvpb.Request) transact.Result {
 		result.Conflict = new(partition.Hash(got.FailedHash))
 	}
 	return result
+}
+
+// withWork adds roughly the work that a store would report.
+func withWork(r *kvpb.Response) *kvpb.Response {
+	if extra := work.Bytes(r.SizeVT()) + work.Units(r.GetFetchNodes().SizeVT()); extra >= work.Request {
+		r.Work = uint32(extra)
+	}
+	return r
 }
 
 func failure(reason kvpb.Reason, shard byte) *transact.Result {

@@ -9,10 +9,9 @@ import (
 
 // This file charges each user's quota for the work that the user's jobs cause in the stores. That work would
 // otherwise go uncharged: a round may serve several users, and sends its requests under the router's identity. Work
-// is an estimate of the bytes that a store processes (docs/operations/quotas.md).
+// is in the units of package work.
 //
-//   - A read costs a fixed amount, plus its size, plus the work that the store reports. The first job that requests
-//     the read pays, even if that job fails.
+//   - A read costs what the store reports. The first job that requests the read pays, even if that job fails.
 //   - A commit costs the size of the job's writes plus the work of its ops. The round knows that work, because it has
 //     already run the ops.
 //
@@ -86,7 +85,7 @@ func (tx *Tx) OpWork() int { return tx.commitCost.work }
 // response.
 func (j *Job) chargeRead(response *kvpb.Response) {
 	if j.Payer != nil {
-		j.chargeWork(readWork + response.SizeVT() + int(response.Work))
+		j.chargeWork(readWork + int(response.Work))
 	}
 }
 

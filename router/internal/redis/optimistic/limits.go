@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/threshold"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write/layout"
@@ -278,9 +279,8 @@ const (
 	// chargedWork is the unit in which a job's work in the stores is charged to the user's quota. It is a number of
 	// bytes, which a store processes in about a millisecond.
 	chargedWork = scheduler.MinChargedWork
-	// readWork is the fixed cost of one read, expressed in bytes processed. The user's quota is charged this cost in
-	// addition to the read's size. It corresponds to about 20 microseconds in a store.
-	readWork = 1 << 10
+	// readWork is the cost of a small read. A store reports only the work beyond it.
+	readWork = int(work.Request)
 )
 
 // These sizes estimate the memory that a Tx needs for an item, in addition to the item's data.

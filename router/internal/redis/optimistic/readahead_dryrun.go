@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/shard/collection/tree"
@@ -351,7 +352,7 @@ func (d *dryRuns) use(tx *Tx, id nodeID) {
 		d.hits++
 	}
 	if tx.job.Payer != nil {
-		tx.job.chargeWork(readWork + size)
+		tx.job.chargeWork(readWork + int(work.Bytes(size)))
 	}
 }
 

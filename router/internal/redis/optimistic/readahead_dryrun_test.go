@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
@@ -129,7 +130,8 @@ func TestAJobPaysOnlyForTheListedKeysThatItUses(t *testing.T) {
 			Context: t.Context(), Keys: [][]byte{[]byte("a")}, Payer: b, DryRunner: misledTo("b", 100), Done: func(err error) { done <- err },
 			Run: func(_ context.Context, tx *Tx) error { return getEach(tx, "a", 100) },
 		})
-		if err := <-done; err != nil || len(c.reads) < 200 || b.work < 90*valueBytes || b.work > 120*valueBytes {
+		each := readWork + int(work.Bytes(valueBytes))
+		if err := <-done; err != nil || len(c.reads) < 200 || b.work < 100*each-chargedWork || b.work > 120*each {
 			t.Errorf("work %d for %d reads: %v", b.work, len(c.reads), err)
 		}
 	})
