@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/kvnode/kept"
 	"github.com/miruvor/miruvor/kvnode/localspace"
+	"github.com/miruvor/miruvor/kvnode/store/staging"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -35,6 +36,9 @@ func (r *asideReader) read(dir dataDir, read func([]engine.View) error) error {
 
 func (r *asideReader) open(dir dataDir) (err error) {
 	if r.engine, err = r.openEngine(dir.path("db")); err != nil {
+		return err
+	}
+	if _, err := staging.RollBack(r.engine); err != nil { // The reader returns whatever it can of a damaged copy.
 		return err
 	}
 	copies, err := localspace.Inventory(r.engine)

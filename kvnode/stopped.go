@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/kept"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/pdcopy"
+	"github.com/miruvor/miruvor/kvnode/store/staging"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -96,6 +97,15 @@ func (s StoppedStore) prepare(local *localspace.Records, copies []localspace.Cop
 	}
 	if s.Regressed != nil {
 		store.Lacks = append(store.Lacks, "the database has lost writes that it had synced")
+	}
+	unfinished, err := staging.RollBack(s.Engine)
+	if err != nil {
+		return nil, err
+	}
+	for _, u := range unfinished {
+		if u.Damage != nil {
+			store.Lacks = append(store.Lacks, u.Damage.Error())
+		}
 	}
 	tails, err := readStoppedTails(dataDir(s.DataDir), s.RaftLogDir, s.Engine, local)
 	if err != nil {

@@ -54,6 +54,7 @@ var neighbours = map[string][]string{
 	"kvnode/store": {
 		"kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/localspace",
 		"kvnode/store/upkeep", "kvnode/store/watchdog", "kvnode/store/feed", "kvnode/store/waits", "kvnode/store/cuts", "kvnode/store/refusal",
+		"kvnode/store/staging",
 	},
 
 	"router/internal/api/calls": {"router/internal/request/dispatch", "router/internal/tenant/guard", "router/internal/tenant/load", "router/routing/routes"},

@@ -4,7 +4,8 @@
 //
 // This package owns the keys and the format of the records. Package store decides when to write them, and
 // this package must not import it. The Put and Drop functions only add to the caller's batch, so that several
-// records can change atomically. The Save and Record methods commit a batch of their own.
+// records can change atomically. The Save and Record methods commit a batch of their own. Only the keys that begin
+// with "staged/" belong to package kvnode/store/staging.
 //
 //	to change                                              edit
 //	a key; the check of a record's format                  codec.go

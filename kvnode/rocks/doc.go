@@ -38,6 +38,7 @@
 //	the default interval of that sync            pd/cmd/miruvor-pd/flags.go, pd/config.go
 //	the read cache; the count of keys            hot.go; keycount.go, keycount_scan.go
 //	the size of a shard                          size.go, size_measure.go
+//	what readers see during a staged commit      veil.go
 //	iterators that are kept for the next scan    iterator_kept.go
 //	the compaction of deleted keys               tombstones.go, rangedeletions.go
 //	skipping those that a snapshot holds         emptyranges.go

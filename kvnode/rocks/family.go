@@ -27,6 +27,7 @@ type family struct {
 	kept       keptIterators
 	tombstones tombstones // tracks the deleted user keys
 	empty      emptyRanges
+	veil       veil
 
 	// When the disk is nearly full, the engine compacts column families to free space. It starts with the family that
 	// has the most deleted keys (f.deletions). It skips a family while f.reclaimed is true. That flag is set by the
@@ -67,7 +68,15 @@ func (f *family) unref() {
 }
 
 func (f *family) Get(key []byte) ([]byte, bool, error) {
-	return f.getWith(f.engine.options.read, key)
+	if before := f.veil.retain(); before != nil {
+		defer before.Release()
+		return before.Get(key)
+	}
+	value, ok, err := f.getWith(f.engine.options.read, key)
+	if f.veil.isDrawn() {
+		return f.Get(key)
+	}
+	return value, ok, err
 }
 
 func (f *family) getWith(read *grocksdb.ReadOptions, key []byte) ([]byte, bool, error) {
@@ -83,13 +92,17 @@ func (f *family) getWith(read *grocksdb.ReadOptions, key []byte) ([]byte, bool, 
 }
 
 func (f *family) Iterate(lower, upper []byte) (engine.Iterator, error) {
-	if f.space != engine.Local && f.engine.config.isData(lower) && bytes.Compare(lower, upper) < 0 {
-		return &lentIterator{f.iterateData(lower, upper)}, nil
-	}
-	return newIterator(f, lower, upper), nil
+	return f.veil.iterate(lower, upper, func() engine.Iterator {
+		if f.space != engine.Local && f.engine.config.isData(lower) && bytes.Compare(lower, upper) < 0 {
+			return &lentIterator{f.iterateData(lower, upper)}
+		}
+		return newIterator(f, lower, upper)
+	})
 }
 
-func (f *family) Export() (engine.Iterator, error) { return newExport(f), nil }
+func (f *family) Export() (engine.Iterator, error) {
+	return f.veil.iterate(nil, nil, func() engine.Iterator { return newExport(f) })
+}
 
 // idle reports whether the engine has the only reference to the column family, so that no view, iterator or batch is
 // using it.

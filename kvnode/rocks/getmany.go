@@ -52,6 +52,9 @@ func (r *reading) get(i int, key []byte, found func(i int, value []byte, ok bool
 	e, space := r.family.engine, r.family.space
 	r.name = appendName(r.name[:0], space, key)
 	cached, ok, count := e.hot.lookup(r.value[:0], r.name, e.hot.counter(space, key))
+	if r.family.veil.isDrawn() {
+		return r.getHidden(i, key, found)
+	}
 	if r.value = cached; ok {
 		found(i, cached[countBytes:], true)
 		return nil
@@ -60,11 +63,16 @@ func (r *reading) get(i int, key []byte, found func(i int, value []byte, ok bool
 	if err != nil {
 		return err
 	}
-	if !pinned.Exists() {
+	if pinned.Exists() {
+		defer pinned.Destroy()
+	}
+	switch {
+	case r.family.veil.isDrawn():
+		return r.getHidden(i, key, found)
+	case !pinned.Exists():
 		found(i, nil, false)
 		return nil
 	}
-	defer pinned.Destroy()
 	value := pinned.Data()
 	// In a memory-only read, report an empty or large value as not cached. A large value would take long to copy. An
 	// empty value cannot be trusted: RocksDB also returns an empty value if it would have to open a table file.
@@ -77,6 +85,18 @@ func (r *reading) get(i int, key []byte, found func(i int, value []byte, ok bool
 	}
 	found(i, value, true)
 	return nil
+}
+
+// getHidden bypasses the read cache, which has the newest values.
+func (r *reading) getHidden(i int, key []byte, found func(i int, value []byte, ok bool)) error {
+	if r.cachedOnly {
+		return engine.ErrNotCached
+	}
+	value, ok, err := r.family.Get(key)
+	if err == nil {
+		found(i, value, ok)
+	}
+	return err
 }
 
 func (r *reading) pin(key []byte) (*grocksdb.PinnableSliceHandle, error) {

@@ -124,6 +124,8 @@ const (
 	// The engine requests no flush of a space's column family that has crowdedLevel0 or more files in level 0. Each
 	// flush adds a file, and at 20 files RocksDB slows writes down.
 	crowdedLevel0 = 16
+	// laggingMemtables is one less than the full memtables of a family at which RocksDB slows all writes down.
+	laggingMemtables = 2
 )
 
 // Limits for removing range deletions at startup (rangedeletions.go).

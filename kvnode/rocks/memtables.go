@@ -75,8 +75,10 @@ func (f *family) startFlush() {
 	_ = f.engine.db.FlushCF(f.handle, o) // if this fails, the next write reports the fault
 }
 
-func (e *Engine) flushesLag() bool {
-	return e.sumOverSpaces("rocksdb.cur-size-all-mem-tables") > e.config.DBWriteBufferBytes*3/2 &&
+func (e *Engine) flushesLag() bool { return e.flushesLagAbove(e.config.DBWriteBufferBytes * 3 / 2) }
+
+func (e *Engine) flushesLagAbove(bytes uint64) bool {
+	return e.sumOverSpaces("rocksdb.cur-size-all-mem-tables") > bytes &&
 		e.sumOverSpaces("rocksdb.num-immutable-mem-table") > 0
 }
 

@@ -34,12 +34,29 @@ func (e *Engine) FixedView(space engine.Space) (engine.FixedView, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer f.Release()
+	for {
+		uses := f.veil.uses.Load()
+		if before := f.veil.retain(); before != nil {
+			return before, nil
+		}
+		f.Retain()
+		s := newFixedView(f)
+		if f.veil.uses.Load() == uses {
+			return s, nil
+		}
+		s.Release()
+	}
+}
+
+// newFixedView takes over the caller's reference to the family.
+func newFixedView(f *family) *fixedView {
 	s := &fixedView{family: f, read: grocksdb.NewDefaultReadOptions()}
-	e.snapshots.add(s)
-	s.emptyRanges = f.empty.during(func() { s.at = e.db.NewSnapshot() })
+	f.engine.snapshots.add(s)
+	s.emptyRanges = f.empty.during(func() { s.at = f.engine.db.NewSnapshot() })
 	s.read.SetSnapshot(s.at)
 	s.holders.Store(1)
-	return s, nil
+	return s
 }
 
 // Get fills the block cache, or it would read a filter and an index from the disk for each key.
@@ -48,12 +65,16 @@ func (s *fixedView) Get(key []byte) ([]byte, bool, error) { return s.family.getW
 // Iterate returns an iterator over a key range of the snapshot. By default it does not fill the block cache, because
 // backups read each block only once.
 func (s *fixedView) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	return s.iterate(lower, upper), nil
+}
+
+func (s *fixedView) iterate(lower, upper []byte) *iterator {
 	it := unopened(s.family)
 	it.read.SetSnapshot(s.at)
 	it.read.SetFillCache(s.fillsCache)
 	it.emptyRanges = s.emptyRanges
 	it.bound(lower, upper)
-	return it.openInSteps(), nil
+	return it.openInSteps()
 }
 
 // FillCache makes iterators fill the block cache, as those of a view do. Call it before sharing the snapshot.

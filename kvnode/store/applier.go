@@ -287,7 +287,7 @@ func (a *applier) fillBatch(p *progress) error {
 		if err := a.flush(h.machine); err != nil {
 			return err
 		}
-		if a.batch.Size() < fsm.MaxEffects {
+		if engine.Weight(a.batch.Len(), a.batch.Size()) < fsm.FullWeight.Get() {
 			continue
 		}
 		if err := a.commitBatch(); err != nil {
@@ -297,22 +297,6 @@ func (a *applier) fillBatch(p *progress) error {
 			a.committed(p.jobs[i].replica)
 		}
 	}
-	return nil
-}
-
-// FlushEarly commits a state machine's buffered writes while it is still applying entries, because the buffer has
-// grown large. It implements fsm.Flusher.
-func (a *applier) FlushEarly(m *fsm.Machine) error {
-	// One entry may write 80 MiB. Filling the batch uses no disk, so it must not add to the time of the write.
-	a.step.Advance()
-	if err := a.flush(m); err != nil {
-		return err
-	}
-	a.step.Advance()
-	if err := a.commitBatch(); err != nil {
-		return err
-	}
-	a.committed(a.progress[a.pauses.depth].applying())
 	return nil
 }
 

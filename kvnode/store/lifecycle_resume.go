@@ -26,6 +26,9 @@ func (s *Store) resume() error {
 	if err != nil {
 		return fmt.Errorf("read the catalogue: %w", err)
 	}
+	if err := s.rollBackStaged(rows); err != nil {
+		return err
+	}
 	s.assignWorkers(rows)
 	former, err := s.config.Local.Manifest()
 	if err != nil {

@@ -42,6 +42,16 @@ func (u *unsyncedWrites) track(open engine.Batch) engine.Batch {
 	return &u.tracked
 }
 
+// trackAll notes every key as written by the open batch. A staged commit needs that, because all its writes depend on
+// its last batch.
+func (u *unsyncedWrites) trackAll() {
+	number := u.committed.Load() + 1
+	u.latest.Store(number)
+	for i := range u.slots {
+		u.slots[i].Store(number)
+	}
+}
+
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // slot returns a key's entry in the hash table. The entry says which batch last wrote the key. A nil key selects the

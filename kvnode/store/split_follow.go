@@ -15,8 +15,9 @@ import (
 
 // flush adds a state machine's writes to the batch. If the shard is being split, flush also records them for replay
 // into the children (S7).
-func (a *applier) flush(m *fsm.Machine) error {
-	batch := a.unsynced.track(a.batch)
+func (a *applier) flush(m *fsm.Machine) error { return a.flushTo(m, a.unsynced.track(a.batch)) }
+
+func (a *applier) flushTo(m *fsm.Machine, batch engine.Batch) error {
 	for _, x := range a.splits {
 		if x.track != nil && x.parentSpace == m.Space() {
 			return x.track.Flush(m, batch)

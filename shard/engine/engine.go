@@ -59,6 +59,11 @@ type Engine interface {
 	// FixedView returns a fixed view of the current content of a space.
 	FixedView(Space) (FixedView, error)
 
+	// Hide keeps later writes to a space from its readers until the Veil is lifted, so that several batches can appear
+	// at once. Meanwhile all views, new fixed views and new iterators show the space as it is now. A crash lifts the
+	// veil. Only the space's one writer may call Hide, and not while the space is hidden.
+	Hide(Space) (Veil, error)
+
 	// Import starts building a new space from sorted keys. The space appears all at once, at Importer.Finish.
 	Import() (Importer, error)
 
@@ -84,6 +89,17 @@ type Engine interface {
 	// Close returns an error and the engine stays open.
 	Close() error
 }
+
+// Veil hides the writes to a space (see Engine.Hide).
+type Veil interface {
+	// FlushLags reports whether many further writes to the space would make the engine delay those to all spaces.
+	FlushLags() bool
+	// Lift shows the hidden writes. Call it once.
+	Lift()
+}
+
+// Weight estimates how long a batch occupies an engine, in bytes. Even the smallest write costs as much as copying 1 KiB.
+func Weight(writes, bytes int) int { return writes<<10 + bytes }
 
 // Importer builds a new space from a sorted stream. Until Finish the space is invisible and a
 // crash discards it. Not safe for concurrent use.

@@ -14,7 +14,7 @@
 //	what a command does; a range deletion         package effect; deleterange.go
 //	keys per step of a range deletion; the most   router/internal/request/scan/config.go; shard/command/limits.go
 //	how an entry is applied                       machine.go
-//	the bytes applied in one commit               limits.go (MaxEffects)
+//	the bytes applied in one commit               limits.go (FullWeight), weight.go
 //	what a command costs; when a run pauses       cost.go
 //	keys and the record format                    package keys
 //	other stored formats                          state.go, sessionlog.go

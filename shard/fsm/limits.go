@@ -87,15 +87,13 @@ const (
 	removalKeyBytes = 119
 )
 
-// This limit applies while log entries are applied (run.go).
-const (
-	// MaxEffects is a limit in bytes that has two uses:
-	//   - It limits the estimated size of the writes that one log entry causes.
-	//   - A state machine must commit its buffered writes to the engine once they reach this size.
-	//
-	// Limiting the size of log entries is not enough, because a command of a few bytes can write megabytes.
-	MaxEffects = 16 << 20
-)
+// MaxEffects limits the estimated size of the writes that one log entry causes, in bytes. Limiting the size of log entries
+// is not enough, because a command of a few bytes can write megabytes.
+const MaxEffects = 16 << 20
+
+// FullWeight is the engine.Weight at which a state machine must commit its buffered writes (weight.go). All shards of a store
+// wait for such a batch, for some tens of milliseconds.
+var FullWeight = threshold.Size{Normal: 6 << 20, Tiny: 8 << 10}
 
 // These limits apply to the expiry times that are set back with the shard's time (time_redate.go).
 const (

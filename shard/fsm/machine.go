@@ -37,7 +37,7 @@ import (
 //   - The space's contents depend on the entries alone (R38). Time and feature level come from the log, and no limit
 //     that decides an outcome depends on where a batch ends.
 //   - The applied index is in the same batch as the effects up to it (R3), and a batch ends only between entries.
-//     After a crash each entry is thus applied wholly or not at all.
+//     After a crash each entry is thus applied wholly or not at all. A store may write that batch in parts (R102).
 //   - Each write takes the next version number. The numbers of writes that are rolled back are used again.
 //   - Nothing is applied after the entry that removed the replica from its group (R23).
 //   - Once a split has handed the shard over to its children, entries only advance the applied position (S12).
@@ -169,7 +169,7 @@ func (m *Machine) Apply(run *Run) error {
 			m.record(m.overlay.written[written:])
 		}
 		m.state.Applied = raftlog.Position{Index: e.GetIndex(), Term: e.GetTerm()}
-		run.Full = m.overlay.bytes+m.trees.bytes >= MaxEffects
+		run.Full = m.isFull()
 		if run.Flusher != nil && run.Full {
 			if err := run.Flusher.FlushEarly(m); err != nil {
 				return err

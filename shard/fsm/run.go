@@ -31,7 +31,7 @@ type Run struct {
 	// Run.Bound to Beyond.
 	Beyond []Bound
 	Time   uint64 // the shard's time after the last entry
-	// Full is set if the buffered writes have reached their size limit, MaxEffects. If Run.Flusher is nil, the caller
+	// Full is set if the buffered writes have reached their size limit, FullWeight. If Run.Flusher is nil, the caller
 	// must then commit them to the engine before it calls Machine.Apply again.
 	Full bool
 	// Marked is set if Machine.Apply has accepted a Mark command, which begins a shard split. It holds the command's

@@ -15,6 +15,8 @@
 //	't' + ...                 prepared parts and decisions of transactions (txn.go)
 //	'x' + expiry + user key   when a record expires, in order of time
 //
+// Only 'u' + number is local: an undo record of package kvnode/store/staging, which no reader of the space sees.
+//
 // Indexes and expiries are big-endian u64. A new prefix needs a feature level (L3).
 package keys
 
@@ -38,6 +40,7 @@ const (
 	Pieces  Prefix = 'p'
 	Session Prefix = 's'
 	Txn     Prefix = 't'
+	Undo    Prefix = 'u'
 	Expiry  Prefix = 'x'
 )
 

@@ -45,6 +45,8 @@ func Run(t *testing.T, empty func(t *testing.T) Opener) {
 		{"an iterator reports its progress, and can be stopped", iteratorProgress},
 		{"an export is one moment of the whole space", exportMoment},
 		{"a snapshot keeps its moment", fixedViewMoment},
+		{"hidden writes appear at once", hiddenWrites},
+		{"no reader sees a part of hidden writes", hiddenUnderReaders},
 		{"an import makes a space at once", importWhole},
 		{"an import takes sorted keys only", importSorted},
 		{"an import that is given up leaves nothing", importAborted},

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/tidwall/btree/v2"
+
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -34,6 +36,8 @@ type Engine struct {
 	disk   *disk
 	hook   func(Operation) Fault
 	broken error // the injected error, if any, after which the engine refuses all writes
+	// hidden has what readers see of the hidden spaces.
+	hidden map[*space]*btree.Map[string, string]
 
 	// dead is set, under mu, by Close or by a simulated crash. This Engine must then leave the simulated disk alone,
 	// because a restart hands that disk to a new Engine.

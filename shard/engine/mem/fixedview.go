@@ -24,7 +24,7 @@ func (e *Engine) FixedView(s engine.Space) (engine.FixedView, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fixedView{newView(e, sp), sp.keys.Clone()}, nil
+	return fixedView{newView(e, sp), e.visible(sp).Clone()}, nil
 }
 
 func (s fixedView) Get(key []byte) ([]byte, bool, error) {

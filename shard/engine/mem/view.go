@@ -29,7 +29,7 @@ func (v *view) Get(key []byte) ([]byte, bool, error) {
 	if err := v.usable(); err != nil {
 		return nil, false, err
 	}
-	value, ok := v.space.keys.Lookup(string(key))
+	value, ok := v.engine.visible(v.space).Lookup(string(key))
 	if !ok {
 		return nil, false, nil
 	}
@@ -73,7 +73,7 @@ func (v *view) lookUp(keys [][]byte) ([]result, error) {
 	}
 	results := make([]result, len(keys))
 	for i, k := range keys {
-		results[i].value, results[i].ok = v.space.keys.Lookup(string(k))
+		results[i].value, results[i].ok = v.engine.visible(v.space).Lookup(string(k))
 	}
 	return results, nil
 }
@@ -86,7 +86,7 @@ func (v *view) Iterate(lower, upper []byte) (engine.Iterator, error) {
 		return nil, err
 	}
 	v.Retain()
-	return newIterator(v, v.space.keys.Clone(), lower, upper), nil
+	return newIterator(v, v.engine.visible(v.space).Clone(), lower, upper), nil
 }
 
 func (v *view) Export() (engine.Iterator, error) { return v.Iterate(nil, nil) }

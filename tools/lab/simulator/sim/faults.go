@@ -42,6 +42,7 @@ func (p *injector) inject() {
 	case x < 32 && n.up():
 		n.fault = &mem.Fault{Err: errInjected, Applied: w.odds(0.5)}
 		n.faultAt = pick(w, mem.Commit, mem.Commit, mem.Commit, mem.Import, mem.DropSpace)
+		n.faultAwaitsStaging = n.faultAt == mem.Commit && w.steps%2 == 0
 	case x < 36:
 		for _, each := range w.nodes {
 			if w.odds(0.8) {

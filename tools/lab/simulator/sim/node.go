@@ -102,12 +102,17 @@ type node struct {
 	crashAfterSends int   // messages to send before a crash; 0: never
 	fault           *mem.Fault
 	faultAt         mem.Operation // the kind of engine operation that n.fault will hit
-	struck          bool          // struck is set once the injected engine fault has happened. The engine then rejects writes.
-	sending         int           // the number of outgoing snapshots
-	lost            bool          // the store has lost its log, and has not rejoined all shards
-	mute            bool          // the store reports to no placement driver
-	stream          *stream       // its heartbeat stream to a driver, or nil
-	powerLosses     []powerLoss
+
+	// staged has the unfinished staged commits. faultAwaitsStaging reserves n.fault for one of their parts.
+	staged             map[engine.Space]*stagedCommit
+	faultAwaitsStaging bool
+
+	struck      bool    // struck is set once the injected engine fault has happened. The engine then rejects writes.
+	sending     int     // the number of outgoing snapshots
+	lost        bool    // the store has lost its log, and has not rejoined all shards
+	mute        bool    // the store reports to no placement driver
+	stream      *stream // its heartbeat stream to a driver, or nil
+	powerLosses []powerLoss
 
 	// rowsInDoubt is set if the store has changed its replicas' metadata records (rows), and the sync has failed. The
 	// simulator cannot know whether that change will survive. It therefore skips the checks that depend on those
@@ -174,6 +179,7 @@ func (n *node) start() {
 func (n *node) open() error {
 	w := n.world
 	n.engine.Inject(n.inject)
+	n.staged, n.faultAwaitsStaging = map[engine.Space]*stagedCommit{}, false
 	e := tap{Engine: n.engine, node: n}
 	osBoot := fmt.Sprint("os-", n.osBoot)
 	local, err := localspace.Open(e, localspace.Start{OSBoot: osBoot, Random: w.rng.Uint64, RejoinOldCopy: n.rejoinOldCopy})
@@ -243,7 +249,7 @@ func (n *node) faulted(incarnation int) func(error) {
 // plan a failure, the simulator sets n.fault, and puts the kind of operation in n.faultAt. Only the next operation of
 // that kind fails.
 func (n *node) inject(o mem.Operation) mem.Fault {
-	if n.fault == nil || o != n.faultAt {
+	if n.fault == nil || o != n.faultAt || n.sparesCommit() {
 		return mem.Fault{}
 	}
 	f := *n.fault

@@ -38,6 +38,7 @@ type Result struct {
 	Departed                   int  // how often a store was removed from a shard
 	Recovered                  int  // recoveries of shards
 	Splits, VoidSplits         int  // splits that finished, and splits that were abandoned
+	RolledBack                 int  // parts of staged commits that a start has undone
 	Both                       int  // In a sum of results, Both counts the runs that had both moves and recoveries.
 	Length                     Time // the run's duration in virtual time
 	Undecided                  int  // keys for which porcupine ran out of time
@@ -282,7 +283,7 @@ func (w *World) result(scenario string) Result {
 	r := Result{Scenario: scenario, Failure: w.failure, Hash: w.hash, Events: w.steps, Length: w.now}
 	r.Snapshots, r.Failed, r.Departed, r.Recovered = w.installed, w.failedSnapshots, w.departed, w.recovered
 	r.LocalReads, r.Settled, r.RecoveredWithout = w.localReads, w.checker.settledResponses, w.recoveredWithout
-	r.Splits, r.VoidSplits = w.splits.ended, w.splits.void
+	r.Splits, r.VoidSplits, r.RolledBack = w.splits.ended, w.splits.void, w.rolledBack
 	for _, o := range w.checker.operations {
 		r.count(o.outcome)
 	}

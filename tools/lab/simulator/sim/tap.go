@@ -91,8 +91,8 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 		for _, id := range h.deletedRows {
 			t.node.noteRow(id, nil)
 		}
-		for i := range h.touched {
-			t.node.world.checker.committed(t.node, &h.touched[i])
+		for _, visible := range t.node.visibleEffects(h) {
+			t.node.world.checker.committed(t.node, &visible)
 		}
 		for _, row := range h.rows {
 			hasData := row.State == localpb.ReplicaState_REPLICA_STATE_RUNNING || (row.Shard.Parent != 0 && row.Space != 0)
@@ -120,6 +120,8 @@ type tappedBatch struct {
 	// deletedRows lists the shards that the batch removes from the store's list of its replicas.
 	deletedRows []ident.ShardID
 	kept        *localpb.Kept
+	// A batch that deletes undo records is the last part of a staged commit, or else a part of its rollback.
+	endsStaging, deletesUndo bool
 }
 
 // dataPrefix is the prefix of user keys in the engine.
@@ -144,6 +146,7 @@ func (b *tappedBatch) Put(s engine.Space, key, value []byte) {
 
 func (b *tappedBatch) Delete(s engine.Space, key []byte) {
 	b.Batch.Delete(s, key)
+	b.recordStaging(s, key)
 	if s == engine.Local {
 		b.recordDeletedRow(key)
 	}
@@ -155,6 +158,7 @@ func (b *tappedBatch) Delete(s engine.Space, key []byte) {
 func (b *tappedBatch) Reset() {
 	b.Batch.Reset()
 	b.touched, b.rows, b.deletedRows, b.kept = b.touched[:0], nil, nil, nil
+	b.endsStaging, b.deletesUndo = false, false
 }
 
 func (b *tappedBatch) touch(s engine.Space) *touched {

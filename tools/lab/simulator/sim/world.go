@@ -59,6 +59,7 @@ type World struct {
 	// localReads counts the reads that took the shortcut for a router in the store's own process. The store answers
 	// such a read directly, under its lease.
 	localReads int
+	rolledBack int // see Result.RolledBack
 
 	sessions            uint64 // the number of client sessions created
 	leastSkew, mostSkew int64  // the lowest and highest skew that any store's clock has had, in ms
