@@ -102,6 +102,9 @@ type Config struct {
 	// database that was set aside when a store was replaced. Such an engine is only read, and must take little
 	// memory.
 	OpenEngine func(dir string, metrics prometheus.Registerer) (engine.Engine, error)
+	// OwnsProcess says that the process has no other node, and that the disk is a real one. The node then tells a lack of
+	// CPU from a slow disk by the state of the process's threads.
+	OwnsProcess bool
 	// MaxReplicas is how many replicas the engine can hold. Unless it is zero, the number is reported to the
 	// placement driver.
 	MaxReplicas int

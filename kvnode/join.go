@@ -183,7 +183,7 @@ func (n *Node) openStore() error {
 		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4, FeedRetain: n.config.FeedRetain,
 		ReplyBytes:  n.config.RequestBytes,
 		MaxReplicas: n.config.MaxReplicas, CopyBytesPerSecond: n.config.SnapshotBytesPerSecond, CollectionCacheBytes: n.config.CollectionCacheBytes,
-		RecencyBytes: n.config.RecencyBytes, WatchedDirs: []string{n.config.DataDir, n.dir.path("db")},
+		RecencyBytes: n.config.RecencyBytes, WatchedDirs: []string{n.config.DataDir, n.dir.path("db")}, OwnsProcess: n.config.OwnsProcess,
 		Announce: n.announcer.announce, HasRouters: n.drainer.hasStreams, Log: n.config.Log, Metrics: n.config.Metrics,
 	})
 	if err != nil {

@@ -86,18 +86,33 @@ func (d *Detector) Measure(call func()) {
 		call()
 		return
 	}
-	runtime.LockOSThread() // the kernel counts CPU time per thread, so stay on this one
-	stat := openThreadStat()
-	began, before := time.Now(), stat.read()
-	call()
-	took, after := time.Since(began), stat.read()
-	stat.close()
-	runtime.UnlockOSThread()
-	waits, waited := after.slices-before.slices, took-(after.busy-before.busy)
+	waits, waited, _ := measure(call)
 	if waits > 0 && !d.sumsWaits {
 		waited /= time.Duration(waits)
 	}
 	d.observe(waits > 0 && waited >= d.longWait)
+}
+
+// Asleep runs a call, and returns for how long it neither ran nor waited for a core. That is all of its time if the kernel
+// does not say. It costs some 20 microseconds.
+func Asleep(call func()) time.Duration {
+	waits, waited, known := measure(call)
+	if known && waits == 0 {
+		return 0
+	}
+	return max(waited, 0)
+}
+
+// measure returns how often a call has lost its core, and how long it has slept.
+func measure(call func()) (waits int64, waited time.Duration, known bool) {
+	runtime.LockOSThread() // the kernel counts CPU time per thread, so stay on this one
+	defer runtime.UnlockOSThread()
+	stat := openThreadStat()
+	defer stat.close()
+	began, before := time.Now(), stat.read()
+	call()
+	took, after := time.Since(began), stat.read()
+	return after.slices - before.slices, took - (after.busy - before.busy), after.slices > 0
 }
 
 // observe records whether a measured call waited for the disk, in a moving average over about sixteen calls. A race

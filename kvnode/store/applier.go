@@ -25,7 +25,7 @@ type applier struct {
 	queued atomic.Int64
 	// batchBytes bounds the bytes of the entries in one engine batch. A batch with only one work item may be larger.
 	batchBytes int
-	committing inFlightTimer
+	committing watchdog.Step
 	// step lets the disk watchdog see that the applier is making progress. The applier reports progress for each task
 	// and each batch, and every few milliseconds during a slow op.
 	step watchdog.Step
@@ -214,12 +214,14 @@ func (a *applier) complete(p *progress, n int) bool {
 // waiting clients. If the commit fails, the engine's state is unknown, so commitRuns stops the store and returns
 // false.
 func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
-	a.committing.begin()
-	if err := a.commitBatch(); err != nil {
+	var err error
+	a.committing.Begin()
+	a.store.commits.observeWait(func() { err = a.commitBatch() })
+	a.committing.End()
+	if err != nil {
 		a.store.fault("commit applied entries", err)
 		return false
 	}
-	a.store.commits.observe(a.committing.end())
 	defer a.store.syncGates(runs) // after the increment below
 	// Increment Store.runs, the count of applied batches, only after the new applied indexes are published below. The
 	// periodic sync rereads the indexes only when the count has changed. After an early increment, it could miss the

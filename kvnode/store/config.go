@@ -119,6 +119,7 @@ type Config struct {
 	// WatchedDirs are the directories in which the store watches for hung I/O of compactions, snapshots and other
 	// background work (R50).
 	WatchedDirs []string
+	OwnsProcess bool // see watchdog.Config
 	// TurnBytes bounds how much work a worker does at once, so that one shard cannot delay the others for long. It
 	// limits the bytes of:
 	//

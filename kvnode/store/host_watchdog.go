@@ -8,10 +8,13 @@ import (
 // newWatchdog creates the disk watchdog, and registers the disk operations of the store's loops with it. The loops
 // must exist already.
 func newWatchdog(s *Store) *watchdog.Watchdog {
-	d := watchdog.New(watchdog.Config{Dirs: s.config.WatchedDirs, RetryRequests: s.config.RetryRequests, Metrics: s.config.Metrics})
+	d := watchdog.New(watchdog.Config{
+		Dirs: s.config.WatchedDirs, OwnsProcess: s.config.OwnsProcess, RetryRequests: s.config.RetryRequests, Metrics: s.config.Metrics,
+	})
+	always := func(k watchdog.Kind) func() watchdog.Kind { return func() watchdog.Kind { return k } }
 	for _, w := range s.workers {
-		d.Watch(&w.applier.committing.step, watchdog.ForegroundWrite, "a write to its database")
-		d.Watch(&w.logSyncer.syncing.step, watchdog.ForegroundWrite, "a sync of its Raft log")
+		d.Watch(&w.applier.committing, watchdog.ForegroundWrite, "a write to its database")
+		d.WatchSyncs(&w.logSyncer.syncing.step, always(watchdog.ForegroundWrite), "a sync of its Raft log")
 		d.Watch(&w.applier.step, watchdog.Mixed, "applying entries")
 		d.WatchWorker(&w.turn, "writing its Raft log")
 	}
@@ -21,9 +24,9 @@ func newWatchdog(s *Store) *watchdog.Watchdog {
 	for i := range s.LocalReads.slots {
 		d.Watch(&s.LocalReads.slots[i].step, watchdog.Read, "a read")
 	}
-	d.WatchVarying(&s.responseSyncer.syncing.step, s.kindOfResponseSync, "a sync that responses wait for")
-	d.Watch(&s.stateSync, watchdog.BackgroundWrite, "a sync of its database")
-	d.Watch(&s.recorder.step, watchdog.BackgroundWrite, "recording a vote or a log file")
+	d.WatchSyncs(&s.responseSyncer.syncing.step, s.kindOfResponseSync, "a sync that responses wait for")
+	d.WatchSyncs(&s.stateSync, always(watchdog.BackgroundWrite), "a sync of its database")
+	d.WatchSyncs(&s.recorder.step, always(watchdog.BackgroundWrite), "recording a vote or a log file")
 	d.Watch(&s.spiller.step, watchdog.Mixed, "spilling entries")
 	return d
 }

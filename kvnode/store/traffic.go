@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/kvnode/iowait"
 	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 )
 
@@ -63,6 +64,19 @@ func (p *latencyAverage) observe(took time.Duration) {
 	p.observed.Store(true)
 }
 
+// observeWait runs and observes a write that also needs CPU. It leaves that time out, unless the average is so low that
+// the measurement would cost more than it matters.
+func (p *latencyAverage) observeWait(write func()) {
+	const negligibleMicros = 1000
+	if p.micros.Load() >= negligibleMicros {
+		p.observe(iowait.Asleep(write))
+		return
+	}
+	began := time.Now()
+	write()
+	p.observe(min(time.Since(began), 8*negligibleMicros*time.Microsecond)) // just enough to have the next write measured
+}
+
 // recent returns the average latency in microseconds. If no write was measured since the previous call, the average
 // is halved. Otherwise an idle store would keep looking slow.
 func (p *latencyAverage) recent() uint64 {
@@ -100,9 +114,9 @@ func (s *inFlightTimer) elapsedMicros() uint64 {
 }
 
 // WriteMicros returns the store's recent write latency, in microseconds. It is the longest of these times:
-//   - The average time to commit a batch to the engine.
+//   - The average time for which a commit to the engine waits. Using or lacking CPU does not count.
 //   - The average time of a disk sync.
-//   - The time that an unfinished commit or sync has taken so far.
+//   - The time that an unfinished commit or sync has waited so far.
 //
 // The averages decay while the store is idle.
 func (s *Store) WriteMicros() uint64 {
@@ -111,7 +125,7 @@ func (s *Store) WriteMicros() uint64 {
 		took = max(took, s.responseSyncer.syncing.elapsedMicros())
 	}
 	for _, w := range s.workers {
-		took = max(took, w.applier.committing.elapsedMicros(), w.logSyncer.syncing.elapsedMicros())
+		took = max(took, uint64(w.applier.committing.DiskWait().Microseconds()), w.logSyncer.syncing.elapsedMicros())
 	}
 	return took
 }

@@ -1,12 +1,14 @@
 package store
 
 import (
+	"os"
 	"testing"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
@@ -44,7 +46,10 @@ func TestHangingCommitCountsAsSlow(t *testing.T) {
 	}()
 	<-disk.committing
 	const long = 50 * time.Millisecond
-	time.Sleep(long) // nothing happens meanwhile
+	d := watchdog.New(watchdog.Config{})
+	d.Watch(&a.committing, watchdog.ForegroundWrite, "a write")
+	d.Check()
+	d.Check()
 	for range 3 {
 		if took := time.Duration(s.WriteMicros()) * time.Microsecond; took < long {
 			t.Errorf("a batch of writes takes %v, and has taken more than %v", took, long)
@@ -52,11 +57,36 @@ func TestHangingCommitCountsAsSlow(t *testing.T) {
 	}
 	close(disk.letGo)
 	<-applied
+	d.Check()
 	for range 20 {
 		s.WriteMicros()
 	}
 	if took := s.WriteMicros(); took != 0 {
 		t.Errorf("nothing is written, and that takes %d us", took)
+	}
+}
+
+func TestOnlyTheWaitsOfCommitsMakeAStoreSlow(t *testing.T) {
+	if _, err := os.ReadFile("/proc/thread-self/schedstat"); err != nil {
+		t.Skip("needs a kernel that provides /proc/thread-self/schedstat")
+	}
+	const took = 20 * time.Millisecond
+	average := func(write func()) time.Duration {
+		var p latencyAverage
+		for range 12 {
+			p.observeWait(write)
+		}
+		return time.Duration(p.recent()) * time.Microsecond
+	}
+	spins := 0
+	computing := average(func() {
+		for began := time.Now(); time.Since(began) < took; {
+			spins++
+		}
+	})
+	waiting := average(func() { time.Sleep(took) }) // the wait is what is measured
+	if computing > took/2 || waiting < took/2 {
+		t.Errorf("writes of %v count for %v if they compute, and for %v if they wait", took, computing, waiting)
 	}
 }
 

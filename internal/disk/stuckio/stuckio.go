@@ -102,10 +102,16 @@ func (d *Detector) waitOf(thread string) (Wait, bool) {
 	if err != nil || !d.watches(file) {
 		return Wait{}, false
 	}
+	sleeps, found := sleepsOf(thread)
+	return Wait{Call: call, File: file, sleeps: sleeps}, found
+}
+
+// sleepsOf returns a thread's count of voluntary context switches.
+func sleepsOf(thread string) (sleeps string, found bool) {
 	status, _ := os.ReadFile(threadsDir + thread + "/status") // the thread may have ended
 	_, rest, found := strings.Cut(string(status), "\nvoluntary_ctxt_switches:")
-	sleeps, _, _ := strings.Cut(rest, "\n")
-	return Wait{Call: call, File: file, sleeps: sleeps}, found
+	sleeps, _, _ = strings.Cut(rest, "\n")
+	return sleeps, found
 }
 
 func (d *Detector) watches(file string) bool {
@@ -120,15 +126,7 @@ func (d *Detector) watches(file string) bool {
 // sleepsIn returns the read, write or sync call in which a thread is blocked, and the call's file descriptor. It
 // returns "" if there is none, as for a thread that is running or waiting for a core.
 func sleepsIn(thread string) (call string, fd uint64) {
-	// Read the file through package unix, because an os.File would make twice as many system calls.
-	file, err := unix.Open(threadsDir+thread+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return "", 0
-	}
-	var buffer [32]byte
-	n, _ := unix.Read(file, buffer[:])
-	_ = unix.Close(file) // an error is harmless, because the file was only read
-	fields := strings.Fields(string(buffer[:max(n, 0)]))
+	fields := currentCall(thread)
 	if len(fields) < 2 {
 		return "", 0
 	}
@@ -138,6 +136,20 @@ func sleepsIn(thread string) (call string, fd uint64) {
 		return "", 0
 	}
 	return callNamed(number), fd
+}
+
+// currentCall returns the number and the first arguments of the system call in which a thread is blocked. The number is -1
+// for a thread that is blocked elsewhere, and "running" for one that has or wants a core. The result is empty if /proc hides the call.
+func currentCall(thread string) []string {
+	// Read the file through package unix, because an os.File would make twice as many system calls.
+	file, err := unix.Open(threadsDir+thread+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil
+	}
+	var buffer [32]byte
+	n, _ := unix.Read(file, buffer[:])
+	_ = unix.Close(file) // an error is harmless, because the file was only read
+	return strings.Fields(string(buffer[:max(n, 0)]))
 }
 
 func callNamed(number int) string {

@@ -18,7 +18,7 @@ func main() {
 		os.Exit(readStopped(os.Args[2:]))
 	}
 	var o options
-	o.config.OpenEngine = o.openEngine
+	o.config.OpenEngine, o.config.OwnsProcess = o.openEngine, true
 	daemon.Main(daemon.Daemon{
 		Name: "miruvor-kvnode", Short: "Run a storage node",
 		Formats:   append(kvnode.Formats(), version.Format{Name: "database", Version: rocks.Format}),

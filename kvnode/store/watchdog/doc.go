@@ -5,7 +5,7 @@
 // uses the disk registers a Step and marks there when each piece of work begins and ends. The watchdog checks at
 // short intervals, and counts how often it sees the same piece still running. It counts checks and not time, so a
 // process that was paused does not blame its disk. Work that cannot mark its steps is watched through the kernel
-// (background.go).
+// (background.go). The kernel also shows when a late step only computes or lacks a core, and that time does not count (cpu.go).
 //
 // The watchdog rates the disk as good, slow or hung (evidence.go). It keeps two such ratings:
 //

@@ -1,6 +1,9 @@
 package watchdog
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // Step shows the watchdog whether a loop makes progress. The loop calls Begin and End around each step, a piece of
 // work that may use the disk. These calls read no clock, so they are cheap.
@@ -10,6 +13,8 @@ type Step struct {
 	number atomic.Uint64
 	// ageChecks is how long the loop has been busy with its current piece of work, counted in watchdog checks.
 	ageChecks atomic.Int64
+	// diskChecks is the latest part of that age for which the disk may be to blame.
+	diskChecks atomic.Int64
 }
 
 // Begin tells the watchdog that the loop starts a new piece of work. This implies that the previous piece has ended.
@@ -26,8 +31,11 @@ func (s *Step) Advance() {
 func (s *Step) End() { s.number.Store(s.number.Load() &^ 1) }
 
 // Hangs reports whether the loop's current piece of work has taken so long that the disk counts as hung. Any
-// goroutine may call it.
-func (s *Step) Hangs() bool { return s.ageChecks.Load() >= hungChecks }
+// goroutine may call it, and DiskWait.
+func (s *Step) Hangs() bool { return s.diskChecks.Load() >= hungChecks }
+
+// DiskWait returns how long the current piece of work may have waited for the disk, as of the last check.
+func (s *Step) DiskWait() time.Duration { return time.Duration(s.diskChecks.Load()) * interval }
 
 // Kind is the type of work that a watched loop does. It decides whether short delays in that work count as signs of a
 // slow disk. A very long delay counts as a hung disk for every Kind.

@@ -25,6 +25,9 @@ const (
 type Config struct {
 	// Dirs are the directories to watch. A stuck system call on a file in them is a sign that the disk hangs.
 	Dirs []string
+	// OwnsProcess says that the process has no other store, and that its disk is a real one. Only then do its threads show
+	// whether slow work waits for the disk. Otherwise the disk gets the blame for every delay.
+	OwnsProcess bool
 	// RetryRequests is called when the disk hangs. It makes the routers resend their unanswered requests, which would
 	// otherwise wait here until their deadlines. It runs on the watchdog's goroutine.
 	RetryRequests func()
@@ -50,6 +53,7 @@ type Watchdog struct {
 	// The watchdog's goroutine owns the fields below.
 	loops      []watchedLoop
 	background backgroundWatch
+	cpu        cpuWatch
 	evidence   diskEvidence
 }
 
@@ -65,11 +69,14 @@ type watchedLoop struct {
 	kind  func() Kind
 	doing string
 	seen  uint64 // step.number at the last check; a change shows progress
+	// onlySyncs marks a loop that uses no CPU to speak of, so that the disk is to blame for all its delays.
+	onlySyncs bool
 }
 
 // New returns a watchdog that watches no loop yet, and registers its metrics.
 func New(c Config) *Watchdog {
 	d := &Watchdog{retryRequests: c.RetryRequests, background: backgroundWatch{detector: stuckio.New(c.Dirs...)}}
+	d.cpu.enabled = c.OwnsProcess
 	d.status.Store(&diskStatus{})
 	d.register(promauto.With(c.Metrics))
 	return d
@@ -78,13 +85,13 @@ func New(c Config) *Watchdog {
 // Watch makes the watchdog monitor a loop, which reports its progress through the given Step. The last argument names
 // the loop's work in health messages, for example "a read".
 func (d *Watchdog) Watch(step *Step, kind Kind, doing string) {
-	d.WatchVarying(step, func() Kind { return kind }, doing)
+	d.loops = append(d.loops, watchedLoop{step: step, kind: func() Kind { return kind }, doing: doing})
 }
 
-// WatchVarying is like Watch, for a loop whose Kind of work can change. Each check gets the current Kind from the
-// given function, which must not block.
-func (d *Watchdog) WatchVarying(step *Step, kind func() Kind, doing string) {
-	d.loops = append(d.loops, watchedLoop{step: step, kind: kind, doing: doing})
+// WatchSyncs is like Watch, for a loop whose steps are syncs. Each check gets the current Kind from the given function,
+// which must not block.
+func (d *Watchdog) WatchSyncs(step *Step, kind func() Kind, doing string) {
+	d.loops = append(d.loops, watchedLoop{step: step, kind: kind, doing: doing, onlySyncs: true})
 }
 
 // WatchWorker makes the watchdog monitor a worker's Raft loop. A worker that hangs cannot answer its pending
@@ -128,9 +135,10 @@ func (d *Watchdog) Check() {
 		next.doing = doing
 	}
 	ages[Mixed] = longest
+	d.cpu.beginCheck()
 	for i := range d.loops {
 		l := &d.loops[i]
-		age := l.sample()
+		age := l.sample(&d.cpu)
 		if age >= hungChecks && age > longest {
 			next.doing = l.doing
 		}
@@ -150,16 +158,21 @@ func (d *Watchdog) Check() {
 	d.retryCaughtRequests()
 }
 
-// sample is called at each watchdog check. It returns the age of the loop's current piece of work, counted in checks.
-// An idle loop has age zero.
-func (l *watchedLoop) sample() int64 {
-	number := l.step.number.Load()
-	if number&1 == 1 && number == l.seen {
-		return l.step.ageChecks.Add(1)
+// sample is called at each watchdog check. It returns for how many checks the loop's current piece of work may have waited
+// for the disk. That is zero for an idle loop.
+func (l *watchedLoop) sample(cpu *cpuWatch) int64 {
+	if number := l.step.number.Load(); number&1 == 0 || number != l.seen {
+		l.seen = number
+		l.step.ageChecks.Store(0)
+		l.step.diskChecks.Store(0)
+		return 0
 	}
-	l.seen = number
-	l.step.ageChecks.Store(0)
-	return 0
+	l.step.ageChecks.Add(1)
+	if !l.onlySyncs && cpu.isToBlame() {
+		l.step.diskChecks.Store(0)
+		return 0
+	}
+	return l.step.diskChecks.Add(1)
 }
 
 // retryCaughtRequests makes the routers resend requests that are stuck behind a hung disk. It does so if a worker has
@@ -168,7 +181,7 @@ func (l *watchedLoop) sample() int64 {
 func (d *Watchdog) retryCaughtRequests() {
 	due := d.retryDue.Swap(false)
 	for _, step := range d.workers {
-		due = due || step.ageChecks.Load() == hungChecks
+		due = due || step.diskChecks.Load() == hungChecks
 	}
 	if due {
 		d.retryRequests()
