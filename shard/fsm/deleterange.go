@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/internal/past"
@@ -20,8 +21,11 @@ import (
 // stops at a locked range.
 func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	limit, bytesLeft := int(c.Number), math.MaxInt
-	if c.WriterEpoch != 0 && m.state.Level >= past.Spread { // Only clients are promised that a whole step is atomic.
+	switch {
+	case c.WriterEpoch != 0 && m.state.Level >= past.Spread:
 		bytesLeft = maxDeletedBytes
+	case m.state.Level >= level.Flushes:
+		bytesLeft = maxClientDeletedBytes
 	}
 	end, locked := c.Value, m.firstLock(c.Key, c.Value)
 	if locked != nil {

@@ -20,7 +20,7 @@
 //	other stored formats                          state.go, sessionlog.go
 //	retries of a write; how long they are known   sessions.go; limits.go
 //	how far a session's clock may be off          kvnode/store/sessions.go
-//	the index of expiries; keys reaped per entry  expiry.go (MaxReap)
+//	the index of expiries; keys reaped per entry  expiry.go; expiry_search.go, limits.go
 //	what a reset of the time changes              time_reset.go; of expiries, time_redate.go
 //	when keys count as expired early              time_jumps.go
 //	what a job's freeze holds back                expiry_freeze.go

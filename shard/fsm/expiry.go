@@ -2,12 +2,9 @@ package fsm
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/command"
@@ -34,6 +31,9 @@ type expiries struct {
 	dueKey []byte
 	// written counts the entries that clients have added since the machine began.
 	written uint64
+	// addedBytes is what their Reaps will cost, since the last search (see reapedBytes).
+	addedBytes int
+	ahead      *lookAhead // nil unless the last search has left expired keys
 }
 
 // rewind makes the next search include all entries of a time.
@@ -68,6 +68,9 @@ func (m *Machine) flushExpiry(b engine.Batch, w *write) {
 	m.expiry.rewind(due)
 	if w.cause.kind != command.Reap {
 		m.expiry.written++
+		if m.expiry.ahead != nil {
+			m.expiry.addedBytes += reapedBytes(&w.record)
+		}
 	}
 }
 
@@ -130,82 +133,4 @@ func (m *Machine) NextDue() uint64 {
 // Redis hash with expired fields, the command removes such fields instead. Reap copies the key.
 func Reap(key []byte, version uint64) command.Command {
 	return command.Command{Kind: command.Reap, Key: bytes.Clone(key), Condition: command.Condition{Guard: command.IfVersion, Version: version}}
-}
-
-// Expired is the result of a search for expired keys.
-type Expired struct {
-	// Each of the Commands removes up to MaxReap keys.
-	Commands []command.Command
-	// OldestMs is the expiry of the first key, or zero.
-	OldestMs uint64
-	// More says that further keys have expired.
-	More bool
-}
-
-var errNotDue = errors.New("the search has reached the future")
-
-// Due finds the keys that have expired by the given time, as far as they fit a number of commands. Call it only when
-// all applied writes have been committed to the engine.
-func (m *Machine) Due(now uint64, commands int) (Expired, error) {
-	if err := m.Load(); err != nil || m.conf.End != nil {
-		return Expired{}, err
-	}
-	if m.nextLapse() <= now {
-		return Expired{Commands: []command.Command{{Kind: command.Tick}}}, nil
-	}
-	var found Expired
-	var reaps []command.Command
-	keyBytes := 0
-	err := m.visitDue(now, func(expiry uint64, key []byte, version uint64) bool {
-		found.More = len(reaps) == commands*MaxReap || keyBytes >= maxReapedKeyBytes
-		if !found.More && !m.skipsFrozen(key, expiry) && !m.skipsLocked(key, expiry) {
-			found.OldestMs = cmp.Or(found.OldestMs, expiry)
-			reaps = append(reaps, Reap(key, version))
-			keyBytes += len(key)
-		}
-		return !found.More
-	})
-	if err != nil || len(reaps) == 0 {
-		return Expired{}, err
-	}
-	// If the commands are never applied, the next search must find the same keys again.
-	m.expiry.due, m.expiry.dueKey = found.OldestMs, bytes.Clone(reaps[0].Key)
-	for batch := range slices.Chunk(reaps, MaxReap) {
-		found.Commands = append(found.Commands, command.Command{Kind: command.Batch, Writes: batch})
-	}
-	return found, nil
-}
-
-// visitDue walks the index up to a time, and sets the start of the next search to where it ends. It does not go on to the
-// next live entry, because each renewal of a TTL leaves a deleted one in the future.
-func (m *Machine) visitDue(now uint64, visit func(expiry uint64, key []byte, version uint64) bool) error {
-	_, end := keys.Expiry.Bounds()
-	it, err := m.Iterate(keys.AppendExpiry(nil, m.expiry.due, m.expiry.dueKey), end)
-	if err != nil {
-		return err
-	}
-	defer it.Close()
-	next := uint64(NoneDue)
-	it.OnProgress(func(at []byte) error {
-		if ms := keys.TimeOfExpiry(at); ms > now {
-			next = ms
-			return errNotDue
-		}
-		return m.pauses.ifDue()
-	})
-	for ok := it.First(); ok; ok = it.Next() {
-		expiry, key, version, err := keys.ParseExpiry(it.Key(), it.Value())
-		if err != nil {
-			return err
-		}
-		if expiry > now || !visit(expiry, key, version) {
-			next = expiry
-			break
-		}
-	}
-	if err := it.Err(); err != nil && !errors.Is(err, errNotDue) {
-		return err
-	}
-	m.expiry.due, m.expiry.dueKey = next, nil
-	return nil
 }

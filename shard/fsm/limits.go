@@ -61,12 +61,19 @@ const (
 	maxTalliedNamespaces = 2 << 10
 )
 
-// These limits apply to the removal of expired keys (expiry.go).
+// These limits apply to the removal of expired keys (expiry_search.go).
 const (
 	// MaxReap is the most expired records that one command removes.
 	MaxReap = 256
-	// maxReapedKeyBytes bounds the keys that one search returns.
-	maxReapedKeyBytes = 4 << 20
+	// maxReapedBytes ends a search, by the keys and values that its commands will read. That takes a few milliseconds.
+	maxReapedBytes = 2 << 20
+	// reapedElementBytes is what the removal of one field or member counts for.
+	reapedElementBytes = 256
+	// One step of a [lookAhead] passes at most maxPassedEntries, which takes about as long as MaxReap removals. A seek costs
+	// as much as passing a few entries.
+	maxPassedEntries, passedPerSeek = 4096, 32
+	// A namespace that has filled maxCommandsAhead commands of a [lookAhead] has a backlog of its own, and waits its turn.
+	maxCommandsAhead = 16
 )
 
 // This limit applies to the recent writes that are kept in memory for watches (feed_recent.go).
@@ -188,6 +195,9 @@ var uploadIdleMs = threshold.Size{Normal: 30_000, Tiny: 300}
 // maxDeletedBytes ends a step of a job's range deletion. The step reads each string that it removes, and the shard's other
 // writes wait for that. All replicas must use the same value.
 const maxDeletedBytes = 1 << 20
+
+// maxClientDeletedBytes takes its place for a client, who is promised that each step is atomic. It is the size of an atomic batch.
+const maxClientDeletedBytes = command.MaxBatchBytes
 
 // maxFreezes bounds the frozen namespaces of a shard, because each command looks through them. It decides outcomes.
 const maxFreezes = 64
