@@ -54,7 +54,8 @@ func (c *coordinator) noteDrains(now time.Time) {
 
 // drainProgress returns what a draining store still holds.
 func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
-	d := &pdpb.Drain{Store: uint64(store), Empty: true, Obstacle: c.placing.drains.stuck[store].obstacle}
+	stuck := c.placing.drains.stuck[store]
+	d := &pdpb.Drain{Store: uint64(store), Empty: true, Obstacle: stuck.obstacle}
 	for i := range c.placing.survey.Shards {
 		sh := &c.placing.survey.Shards[i]
 		if sh.Peer(store) != nil {
@@ -70,8 +71,9 @@ func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 	if info := c.placing.survey.Store(store); d.Empty && c.placing.survey.Settled {
 		d.Stopped = info.Absent || !info.Connected()
 	}
+	heldUp := d.Obstacle != "" || (stuck.Shards > 0 && !stuck.Passing)
 	// Fewer bytes alone are no progress, because shards also shrink in compactions.
-	if start := c.placing.drains.moving[store]; d.Obstacle == "" && d.ReplicasLeft < start.replicas && d.BytesLeft < start.bytes {
+	if start := c.placing.drains.moving[store]; !heldUp && d.ReplicasLeft < start.replicas && d.BytesLeft < start.bytes {
 		rate := float64(start.bytes-d.BytesLeft) / max(1, c.placing.survey.At.Sub(start.at).Seconds())
 		d.LeftMs = uint64(1000 * float64(d.BytesLeft) / rate)
 	}
@@ -98,16 +100,16 @@ func (c *coordinator) reviewDrains(now time.Time) []health.Issue {
 		if was, known := c.placing.drains.stuck[s.Store]; known && was.Passing == s.Passing && (!s.Passing || was.Shard == s.Shard) {
 			since = was.since
 		}
-		if s.Passing && now.Sub(since) < passingStuckAfter {
-			stuck[s.Store] = stuckStore{Stuck: s, since: since}
-			continue
+		patience := drainStuckAfter
+		if s.Passing {
+			patience = passingStuckAfter
 		}
-		stuck[s.Store] = stuckStore{Stuck: s, since: since, obstacle: s.Obstacle()}
-		issue := s.Issue()
-		if s.Draining && now.Sub(since) < drainStuckAfter {
-			issue.Todo = ""
+		record := stuckStore{Stuck: s, since: since}
+		if now.Sub(since) >= patience {
+			record.obstacle = s.Obstacle()
+			issues = append(issues, s.Issue())
 		}
-		issues = append(issues, issue)
+		stuck[s.Store] = record
 	}
 	c.placing.drains.stuck = stuck
 	for _, d := range c.drained() {

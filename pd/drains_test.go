@@ -86,8 +86,11 @@ func TestHealthAsksForActionOnceADrainHasBeenStuckForAWhile(t *testing.T) {
 		c.placing.survey.Store(4).Weight = 0
 		for _, asks := range []bool{false, true} {
 			issues := c.reviewDrains(now)
-			if len(issues) != 1 || issues[0].Kind != pdpb.FindingDrainStuck || !strings.Contains(issues[0].What, reason) || (issues[0].Todo != "") != asks {
-				t.Fatalf("want a remedy: %v, got %v", asks, issues)
+			if (len(issues) == 1) != asks {
+				t.Fatalf("want an issue: %v, got %v", asks, issues)
+			}
+			if asks && (issues[0].Kind != pdpb.FindingDrainStuck || !strings.Contains(issues[0].What, reason) || issues[0].Todo == "") {
+				t.Fatalf("the issue is %v", issues[0])
 			}
 			now = now.Add(drainStuckAfter)
 		}

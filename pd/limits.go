@@ -21,8 +21,8 @@ const (
 	// An administrator's request counts as stuck if no operation has started for it within requestStuckAfter. Cluster
 	// health then reports the request.
 	requestStuckAfter = time.Minute
-	// drainStuckAfter is how long a drain must have been unable to end before cluster health asks for action. It outlasts
-	// an election, and the removal of a former replica from a target.
+	// drainStuckAfter is how long a drain must have been unable to end before that is reported. It outlasts the
+	// seconds in which a store that has just died still counts as running.
 	drainStuckAfter = 10 * time.Second
 	// passingStuckAfter is how long a state that usually passes must hold up a drain at the same shard before it is
 	// reported. It outlasts the minute for which a store that has reconnected gets no replicas.

@@ -21,7 +21,7 @@ func calm(in Input) Input {
 	}
 	for i := range survey.Shards {
 		if sh := &survey.Shards[i]; !sh.Split.Running && in.Controller.On(sh.ID) == nil {
-			calmShard(sh)
+			calmShard(&survey, sh)
 		}
 	}
 	in.Survey = &survey
@@ -29,8 +29,8 @@ func calm(in Input) Input {
 }
 
 // calmShard lets a shard with a live majority leave its joint configuration, elect a leader, catch up, and drop its
-// former members.
-func calmShard(sh *cluster.ShardInfo) {
+// former members. A voter on a draining store does not hold up the last, because it leaves too, or its own drain is stuck.
+func calmShard(survey *cluster.Survey, sh *cluster.ShardInfo) {
 	if all, live := sh.Voters(); 2*live <= all {
 		return
 	}
@@ -40,7 +40,8 @@ func calmShard(sh *cluster.ShardInfo) {
 	for i := range sh.Peers {
 		p := &sh.Peers[i]
 		if !p.Live || p.Suspended || p.Stalled {
-			sound = sound && !p.Votes()
+			store := survey.Store(p.Store())
+			sound = sound && (!p.Votes() || (store != nil && store.Draining))
 			continue
 		}
 		p.CaughtUp = true

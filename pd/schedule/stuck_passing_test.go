@@ -3,6 +3,7 @@ package schedule
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/pd/cluster"
@@ -34,6 +35,20 @@ func TestAPassingStateIsNoLastingObstacle(t *testing.T) {
 		if expectRemark(t, fmt.Sprint(stuck), "its weight is 0"); stuck[0].Passing {
 			t.Errorf("%s hides a lasting obstacle", name)
 		}
+	}
+}
+
+func TestADrainIsNotStuckBehindADeadStoreThatDrainsToo(t *testing.T) {
+	m := newModel(5, 0)
+	m.addShard(1<<20, 3, 1, 2)
+	m.store(1).Draining, m.store(2).Draining = true, true
+	m.kill(2)
+	m.now = m.now.Add(10 * time.Second)
+	survey := m.paint()
+	survey.Shards[0].Peers[1].ID = m.store(4).name() // Store 4 has just taken the place of store 1.
+	survey.Shards[0].Hosts = append(survey.Shards[0].Hosts, 4)
+	if stuck := FindStuck(m.input(survey)); len(stuck) != 1 || stuck[0].Store != 1 || !stuck[0].Passing {
+		t.Errorf("%+v", stuck)
 	}
 }
 
