@@ -75,6 +75,23 @@ func TestNoSchedulerGivesALeaderToAStoreThatIsKeptFromLeading(t *testing.T) {
 	}
 }
 
+// The only store without traffic is kept from leading. It neither gets the hot leader, nor makes the others look hot.
+func TestTrafficStaysOffAStoreThatIsKeptFromLeading(t *testing.T) {
+	m := newModel(4, 0)
+	m.keepFromLeading(4)
+	for i := range 6 {
+		m.addShard(1<<20, 1+i%3, 1+(i+1)%3, 1+(i+2)%3).Heat = 10_000
+	}
+	m.paused = []string{balanceScheduler}
+	if ps := open(m.input(m.paint())); ps.meanHeat() != 20_000 {
+		t.Errorf("the mean traffic is %v", ps.meanHeat())
+	}
+	m.shards[0].Heat, m.shards[3].Heat = 30_000, 30_000
+	m.shards[1].Heat, m.shards[2].Heat = 20_000, 20_000
+	m.rules.HotShare = 1.2
+	m.neverLeads(t, 4)
+}
+
 func TestAMoveOfALeaderSkipsAStoreThatIsKeptFromLeading(t *testing.T) {
 	m := withOneSpare(1)
 	m.keepFromLeading(1)

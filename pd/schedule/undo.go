@@ -87,14 +87,14 @@ func (c change) offsets(ops []*operation.Operation) []*operation.Operation {
 }
 
 func (c change) warning(scheduler, what, why string) []string {
-	remedy := fmt.Sprintf("pause the scheduler with `miructl scheduler pause %s --for 1h`", scheduler)
+	remedy := fmt.Sprintf("`miructl scheduler pause %s --for 1h` prevents that for all shards", scheduler)
 	switch {
 	case c.transfer:
-		remedy = fmt.Sprintf("keep leaders off store %v with `miructl store weight %v --leaders 0 --for 1h`, or %s", c.from, c.from, remedy)
+		remedy += fmt.Sprintf("; to keep leaders off store %v, run `miructl store weight %v --leaders 0 --for 1h`", c.from, c.from)
 	case c.from == 0 || c.to == 0:
-		remedy = "change the number of replicas with `miructl config set placement.replicas N`, or " + remedy
+		remedy += "; to change the number of replicas, run `miructl config set placement.replicas N`"
 	case scheduler == balanceScheduler:
-		remedy = fmt.Sprintf("give store %v a lower weight with `miructl store weight %v WEIGHT`, or %s", c.from, c.from, remedy)
+		remedy += fmt.Sprintf("; to give store %v fewer replicas, run `miructl store weight %v WEIGHT`", c.from, c.from)
 	}
-	return []string{fmt.Sprintf("warning: the scheduler %s %s, because %s", scheduler, what, why), "to prevent that, " + remedy}
+	return []string{fmt.Sprintf("warning: the scheduler %s %s, because %s", scheduler, what, why), remedy}
 }
