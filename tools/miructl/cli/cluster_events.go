@@ -20,7 +20,8 @@ func newClusterEvents(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "events",
 		Short: "List the health entries and operations of the last days",
-		Long: `List the health entries and operations of the last days, and the elections of the placement drivers.
+		Long: `List the health entries and operations of the last days, the changes of settings, quotas and stores,
+and the elections of the placement drivers.
 
 Those that still last come first, and then the others by their end, latest first. An entry that keeps returning takes one
 line, and so does a scheduler's series of operations. A ~ marks an end that fell into a change of the drivers' leader.`,

@@ -240,6 +240,9 @@ func (v operatorView) showSteps(out io.Writer) {
 }
 
 func (d drainView) text() string {
+	if d.Stopped {
+		return fmt.Sprintf("store %d is empty: it has stopped, so run miructl store remove %d", d.Store, d.Store)
+	}
 	if d.Empty {
 		return fmt.Sprintf("store %d is empty: switch it off, then miructl store remove %d", d.Store, d.Store)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
@@ -20,7 +22,8 @@ func newStore(e *env) *cobra.Command {
 		Long: `List the stores.
 
 BOOT counts a store's starts, LOG is the size of its Raft log, and FREE is the space on its data disk.
-WEIGHT is its relative share of the replicas. It follows the size of the disk, unless "store weight" has set it.`,
+WEIGHT is its relative share of the replicas. It follows the size of the disk, unless "store weight" has set it.
+NOTE appears if a store has a weight for leaders, or is drained and can be removed.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -54,18 +57,36 @@ func (v storeView) weightText() string {
 	return fmt.Sprint(v.Weight)
 }
 
+// note returns what an administrator has done to the store, if the other columns do not show it.
+func (v storeView) note() string {
+	switch {
+	case v.Drained:
+		return "drained and empty"
+	case v.LeaderWeight == nil:
+		return ""
+	case v.LeaderWeightLeftMs == 0:
+		return fmt.Sprintf("weight %v for leaders", *v.LeaderWeight)
+	}
+	left := time.Duration(v.LeaderWeightLeftMs) * time.Millisecond
+	return fmt.Sprintf("weight %v for leaders, %v left", *v.LeaderWeight, left.Round(time.Second))
+}
+
 // show keeps the first five columns in place, because scripts such as the chart's preflight read them by position.
 func (v storesView) show(out io.Writer) {
+	header := table.Row{"id", "addr", "state", "boot", "replicas", "leaders", "log", "free", "weight", "reported"}
+	if slices.ContainsFunc(v.Stores, func(s storeView) bool { return s.note() != "" }) {
+		header = append(header, "note")
+	}
 	var rows []table.Row
 	for _, s := range v.Stores {
 		free := "-"
 		if s.CapacityBytes > 0 {
 			free = bytesText(s.AvailableBytes) + " of " + bytesText(s.CapacityBytes)
 		}
-		rows = append(rows, table.Row{
-			s.ID, s.Addr, s.State, s.Boot, s.Replicas, s.Leaders, bytesText(s.LogBytes), free, s.weightText(), agoText(s.LastReportMsAgo),
-		})
+		row := table.Row{
+			s.ID, s.Addr, s.State, s.Boot, s.Replicas, s.Leaders, bytesText(s.LogBytes), free, s.weightText(), agoText(s.LastReportMsAgo), s.note(),
+		}
+		rows = append(rows, row[:len(header)])
 	}
-	grid(out, table.Row{"id", "addr", "state", "boot", "replicas", "leaders", "log", "free", "weight", "reported"}, rows,
-		"id", "boot", "replicas", "leaders", "log", "free")
+	grid(out, header, rows, "id", "boot", "replicas", "leaders", "log", "free")
 }
