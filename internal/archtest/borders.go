@@ -36,7 +36,7 @@ var borders = []border{
 		only: []string{
 			"pd", "router/internal/api/etcd", "router/routertest", "tools/miruload/target", "tools/miructl/importer", "tools/miructl/etcdmove",
 			"tools/miruload/studies/etcdapi", "tools/lab/e2e", "tools/lab/simulator/daemons", "tools/lab/simulator/etcdcompare",
-			"tools/miruchaos/protocols", "tools/internal/pairs", "shard/etcdfile",
+			"tools/miruload/studies/fairness", "tools/miruchaos/protocols", "tools/internal/pairs", "shard/etcdfile",
 			"internal/net/untrusted", // Its tests measure etcd's messages.
 		},
 		why: "only what the placement driver promises lies in etcd (routers serve its API, miruload measures it as a peer, and miructl imports from it)",
