@@ -31,6 +31,8 @@ type ShardTransactions struct {
 	Waiting   uint32  `json:"waiting"`
 	Conflicts float64 `json:"conflicts_per_second"`
 	LockWaits float64 `json:"lock_waits_per_second"`
+	// Key is the start of the key at whose lock the last conflict or wait happened, or of a key of an old transaction.
+	Key string `json:"key,omitempty"`
 }
 
 // TransactionsOf converts the placement driver's list of transactions to the form that is displayed.
@@ -40,7 +42,7 @@ func TransactionsOf(list *pdpb.ListTransactionsResponse) Transactions {
 		v.Shards = append(v.Shards, ShardTransactions{
 			Shard: s.Shard, LeaderStore: s.LeaderStore, Open: s.Open, OpenBytes: s.OpenBytes,
 			OldestAgeMs: s.OldestAgeMs, DecidedBy: s.OldestHomeShard, Stuck: s.Stuck,
-			Decisions: s.Decisions, Waiting: s.Waiting, Conflicts: s.ConflictsPerSecond, LockWaits: s.LockWaitsPerSecond,
+			Decisions: s.Decisions, Waiting: s.Waiting, Conflicts: s.ConflictsPerSecond, LockWaits: s.LockWaitsPerSecond, Key: string(s.Key),
 		})
 	}
 	slices.SortStableFunc(v.Shards, func(a, b ShardTransactions) int {

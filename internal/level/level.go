@@ -26,6 +26,8 @@ const (
 	ColdStarts Level = 16
 	// Leases lets a key be a lease, and a leader extend leases after an interruption.
 	Leases Level = 16
+	// FreezeScopes lets a freeze cover only some ranges of its namespace, and name its user.
+	FreezeScopes Level = 16
 	// EtcdCopies bounds the values that one Txn of an etcd stores again.
 	EtcdCopies Level = 16
 	// DeletedEntries lets an etcd store the entries of deleted keys apart from those of existing ones.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -170,15 +171,24 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 	if s.sweep == nil || !m.IsCounted() || s.response.Exhausted || (need == (lru.Amount{}) && !ask.Target.Scan) {
 		return nil
 	}
-	if m.State().Freezes.Of(ask.Prefix).ID != 0 { // The shard would refuse the evictions (X59).
-		return nil
+	freezes := m.State().Freezes
+	if f := freezes.Of(ask.Prefix); f.ID != 0 && f.Scope == "" {
+		return nil // The shard would refuse all evictions (X59).
 	}
+	var sparing command.Freeze
+	defer func() {
+		if len(s.victims) == 0 {
+			s.replica.txns.freezeShares.charge(sparing, s.replica.raft.Now())
+		}
+	}()
 	s.victims, err = s.sweep.Choose(s.table, func(from, to []byte, visit func(lru.Row) bool) error {
 		return m.VisitCache(ask.Prefix, from, to, func(k *fsm.CachedKey) bool {
 			s.request.countRow(k.Record.Value)
+			f := freezes.Of(k.Key)
+			sparing = cmp.Or(f, sparing)
 			return visit(lru.Row{
 				Key: k.Key, Version: k.Record.Version, Bytes: k.Bytes, ReadBytes: len(k.Key) + len(k.Record.Value),
-				Evictable: !k.Locked && (k.Record.Expiry != 0 || !ask.OnlyExpiring) && !functionkey.Is(k.Key),
+				Evictable: !k.Locked && f.ID == 0 && (k.Record.Expiry != 0 || !ask.OnlyExpiring) && !functionkey.Is(k.Key),
 			})
 		})
 	}, lru.Goal{Need: need, NowMs: s.nowMs, MinIdleMs: ask.Target.MinIdleMs})

@@ -21,28 +21,35 @@ type readTime struct {
 	// freezes is nil unless the shard had some at that time. freezeID is the read's own (X59).
 	freezes  *command.Freezes
 	freezeID uint64
-	// isFrozen says that both times are those of that freeze.
-	isFrozen bool
+	// thawedMs is set if both times are those of that freeze. The keys that it does not cover expire by thawedMs.
+	thawedMs uint64
 }
 
 // check returns an error unless the read can tell now whether a record has expired.
 func (at readTime) check(key []byte, r *keys.Record) error {
-	switch {
-	case at.isOverdue(key, r):
-		return kvpb.Error(write.FrozenError(0))
-	case at.undecided(r):
+	if id, must := at.mustAwaitExpiry(key, r); must {
+		return kvpb.Error(write.FrozenError(id, 0))
+	}
+	if at.undecided(r) {
 		return errUndecided
 	}
 	return nil
 }
 
-// isOverdue reports whether the freeze of another request holds back the expiry of the record or of one of its fields.
-func (at readTime) isOverdue(key []byte, r *keys.Record) bool {
+// mustAwaitExpiry reports whether the read must not see the record until it, or one of its fields, has been removed.
+// Either the freeze with the returned ID holds back that expiry, or the read's own frozen time would undo it.
+func (at readTime) mustAwaitExpiry(key []byte, r *keys.Record) (freezeID uint64, must bool) {
 	if at.freezes == nil {
-		return false
+		return 0, false
 	}
 	f := at.freezes.Of(key)
-	return f.ID != 0 && f.ID != at.freezeID && r.ExpiresBetween(f.SinceMs, max(at.shard, at.leader))
+	switch {
+	case f.ID != 0 && f.ID == at.freezeID:
+		return 0, false
+	case f.ID != 0 && r.ExpiresBetween(f.SinceMs, max(at.shard, at.leader, at.thawedMs)):
+		return f.ID, true
+	}
+	return 0, at.thawedMs != 0 && r.ExpiresBetween(at.shard, at.thawedMs)
 }
 
 // of returns the times for one request, which are those of its own freeze if it has one.
@@ -52,7 +59,11 @@ func (at readTime) of(call *kvpb.Request) readTime {
 		return at
 	}
 	if ms := write.FrozenTime(call, *at.freezes); ms != 0 {
-		at.shard, at.leader, at.isFrozen = ms, ms, true
+		at.thawedMs = at.leader
+		at.shard, at.leader = ms, ms
+		if call.GetScanPage() != nil { // A page would always meet some expired key. The job compares those that it uses.
+			at.thawedMs = ms
+		}
 	}
 	return at
 }
@@ -71,7 +82,7 @@ func (at readTime) undecided(r *keys.Record) bool {
 // the log again. If the clock has stepped back meanwhile, the log would never get there, so the lower time counts.
 func (h *replicaHandle) readTime(before readTime) readTime {
 	shard, now := h.time.Load(), h.raft.Now()
-	if before.leader != 0 && !before.isFrozen { // A frozen time lasts only as long as its freeze.
+	if before.leader != 0 && before.thawedMs == 0 { // A frozen time lasts only as long as its freeze.
 		return h.withFreezes(shard, min(before.leader, max(shard, now)))
 	}
 	return h.withFreezes(shard, max(shard, now))
@@ -125,7 +136,10 @@ var expiryPending = &kvpb.Response{}
 // removes no fields, but returns them with their expiry times.
 func (r *Request) noteExpiry(key []byte, record *keys.Record, at readTime) {
 	r.sawExpired = r.sawExpired || record.Expired(at.shard)
-	if !record.HasExpiredFields(at.leader) || r.pin != nil || at.isOverdue(key, record) {
+	if !record.HasExpiredFields(at.leader) || r.pin != nil {
+		return
+	}
+	if _, must := at.mustAwaitExpiry(key, record); must {
 		return
 	}
 	if r.reaps == nil {

@@ -4,6 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -185,4 +188,116 @@ func TestAFreezeStopsRemovalsThatWereUnderWay(t *testing.T) {
 	x.freeze(ownFreeze, inCache("a"), endFreeze)
 	x.must(evictCall(0))
 	x.wantKeys()
+}
+
+// scopedFreezeCall begins a user's freeze of the keys with the prefixes.
+func scopedFreezeCall(id uint64, user string, prefixes ...string) *kvpb.Request {
+	var ranges []keyspace.Range
+	for _, prefix := range prefixes {
+		ranges = append(ranges, keyspace.WithPrefix([]byte(prefix)))
+	}
+	call := freezeCall(id, prefixes[0], beginFreeze)
+	call.GetSetFreeze().Scope = []byte(command.NewFreezeScope(user, ranges))
+	return call
+}
+
+func TestAFreezeHoldsBackOnlyItsRanges(t *testing.T) {
+	x := newRigAt(t, level.FreezeScopes, 1)
+	version := x.must(putFor("report/1", "v", 500)).GetPut().Version
+	x.must(putFor("billing/lock", "v", 500))
+	x.must(scopedFreezeCall(ownFreeze, "ann", "report/"))
+	x.pass(time.Second)
+
+	if x.must(getCall("billing/lock")).GetGet().Found || len(x.must(keysPage("a", "c")).GetScanPage().Records) > 0 {
+		t.Error("a key outside the freeze has not expired")
+	}
+	x.must(putFor("billing/lock", "v", 500))
+	for _, call := range []*kvpb.Request{getCall("report/1"), putCall("report/1", "new")} {
+		p := x.send(call)
+		d := x.wantRefusal(p, kvpb.Reason_REASON_BUSY, "holds back the expiry")
+		if p.Waited.GetCause() != kvpb.Wait_CAUSE_FREEZE || p.Waited.UserSum != work.Sum([]byte("ann")) || d.FreezeId != 0 {
+			t.Errorf("%v gets %v", call, p.Response)
+		}
+	}
+	if x.must(scopedFreezeCall(otherFreeze, "bob", "report/1")).GetSetFreeze().InForce || !x.must(scopedFreezeCall(otherFreeze, "bob", "billing/")).GetSetFreeze().InForce {
+		t.Error("only freezes that overlap should exclude each other")
+	}
+	if !x.must(frozen(asTxn(ifUnchanged("report/1", version, puts("result"))))).GetTxn().Succeeded {
+		t.Error("the job has not committed")
+	}
+}
+
+func TestAFreezeBringsBackNoKeyOutsideItsRanges(t *testing.T) {
+	x := newRigAt(t, level.FreezeScopes, 1)
+	version := x.must(putFor("billing/lock", "v", 500)).GetPut().Version
+	x.must(scopedFreezeCall(ownFreeze, "ann", "report/"))
+	x.nowMs += 500 // without a tick, so the key is not reaped
+	for _, call := range []*kvpb.Request{getCall("billing/lock"), fetchCall("billing/lock")} {
+		x.wantFrozen(frozen(call))
+	}
+	if x.must(frozen(asTxn(ifUnchanged("billing/lock", version, puts("w"))))).GetTxn().Succeeded {
+		t.Error("the job has relied on the key")
+	}
+}
+
+// Each freeze has an ID of its own, as if it came from another router.
+func TestFreezesWithoutAPauseHoldBackOthersOnlyForTheirShare(t *testing.T) {
+	const steps, step = 240, 500 * time.Millisecond
+	for name, c := range map[string]struct{ waits, claims bool }{"a request waits": {waits: true}, "writers wait in routers": {claims: true}, "nothing waits": {}} {
+		t.Run(name, func(t *testing.T) {
+			x, id, frozenSteps, reported := newRigAt(t, level.FreezeScopes, 1), uint64(0), 0, false
+			for n := range uint64(steps) {
+				if id == 0 {
+					x.must(putFor("report/1", "v", 1))
+					if p := x.send(scopedFreezeCall(n+1, "ann", "report/")); p.GetError() == nil {
+						id = n + 1
+					} else if x.wantRefusal(p, kvpb.Reason_REASON_QUOTA_EXCEEDED, "share").RetryAfterMs == 0 {
+						t.Fatal("the refusal does not say how long to wait")
+					}
+				}
+				x.pass(step)
+				if id == 0 {
+					continue
+				}
+				frozenSteps++
+				if c.waits {
+					x.wantFrozen(getCall("report/1"))
+				}
+				next := freezeCall(id, "report/1", renewFreeze)
+				next.GetSetFreeze().ClaimsKeys = c.claims
+				if frozenSteps%8 == 0 {
+					r := x.handle().reportFreeze()
+					reported = r.GetUser() == "ann" && r.HeldOthers == (c.waits || c.claims)
+					next.GetSetFreeze().Step, id = endFreeze, 0
+				}
+				x.must(next)
+			}
+			least, most := steps/5, steps/3
+			if !c.waits && !c.claims {
+				least, most = steps, steps
+			}
+			if frozenSteps < least || frozenSteps > most || !reported {
+				t.Errorf("frozen for %d of %d steps; reported: %t", frozenSteps, steps, reported)
+			}
+			x.must(scopedFreezeCall(steps+1, "bob", "billing/"))
+		})
+	}
+}
+
+func TestAFreezeSparesOnlyItsRangesFromEviction(t *testing.T) {
+	x := newCacheRig(t, "a", "b")
+	x.handle().propose(&fsm.Proposal{Command: command.Command{Kind: command.RaiseLevel, Number: int64(level.FreezeScopes)}, Done: func(*fsm.Proposal) {}})
+	x.workers[0].touch(x.handle())
+	x.pass(time.Second)
+	x.must(scopedFreezeCall(ownFreeze, "ann", inCache("a")))
+	x.must(evictCall(0))
+	x.wantKeys("a")
+}
+
+func TestBelowTheLevelOfScopesAFreezeCoversItsNamespace(t *testing.T) {
+	x := newRigAt(t, level.FreezeScopes-1, 1)
+	x.must(putFor("billing/lock", "v", 500))
+	x.must(scopedFreezeCall(ownFreeze, "ann", "report/"))
+	x.pass(time.Second)
+	x.wantFrozen(getCall("billing/lock"))
 }

@@ -15,8 +15,8 @@ func (rh *replicaHost) Term() uint64 { return rh.replica.raft.Term() }
 
 // CheckGates refuses what a scan of the range would be refused (G2). It also makes a snapshot wait for a freeze (X59).
 func (rh *replicaHost) CheckGates(start, end []byte) *kvpb.ErrorDetail {
-	if rh.replica.appliedFreezes().Overlap(start, end, 0) {
-		return write.FrozenError(rh.replica.shard)
+	if f := rh.replica.appliedFreezes().Overlapping(start, end, 0); f.ID != 0 {
+		return write.FrozenError(f.ID, rh.replica.shard)
 	}
 	for g := range rh.replica.appliedGates().All() {
 		if g.RefusesReads() && g.Contains(start, end) {

@@ -120,6 +120,9 @@ func (r *Request) refuse(d *kvpb.ErrorDetail) { r.send(kvpb.ErrorResponse(d)) }
 // send passes the response to r.Respond, and stops counting the request as in flight.
 func (r *Request) send(response *kvpb.Response) {
 	response.Id, response.Waited = r.Call.Id, r.waited
+	if response.GetError().GetFreezeId() != 0 {
+		r.noteFrozen(response)
+	}
 	r.reportCost(response)
 	if r.proposal != nil {
 		r.reportTime()

@@ -55,6 +55,10 @@ type replicaTxns struct {
 	// lock.
 	waiters              atomic.Int32
 	conflicts, lockWaits atomic.Uint64
+	// contestedKey is the start of the key at whose lock the last of those happened.
+	contestedKey atomic.Pointer[[]byte]
+
+	freezeShares freezeShares
 }
 
 // waiting reports whether a request waits for a lock, or a split or backup is holding back new transactions.
@@ -123,6 +127,9 @@ func (wt *workerTxns) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail 
 	}
 	if c.Kind == command.TxnPrepare {
 		if d := wt.checkNewPart(h, c, r.beganUs()); d != nil {
+			if key := h.txns.heldKeyOf(c); key != nil { // The write that holds it waits for a lock.
+				r.noteWait(0, &kvpb.Wait{Cause: kvpb.Wait_CAUSE_LOCK, Key: key})
+			}
 			return d
 		}
 		h.txns.preparing.Add(1)
@@ -167,7 +174,7 @@ func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command, beganUs
 	// A flush repeats its TxnPrepare while it holds its lock, so the waiting writes may be waiting for that one (X62).
 	case c.IsFlush():
 	// Refuse if an earlier write is waiting for one of the keys. Otherwise new locks could starve that write (X6, X40).
-	case h.txns.holdsKeyOf(c), h.txns.precedences.precede(c, beganUs, s.config.Raft.Elapsed()):
+	case h.txns.heldKeyOf(c) != nil, h.txns.precedences.precede(c, beganUs, s.config.Raft.Elapsed()):
 		s.metrics.txns.refusedForWrite.Inc()
 		return busy(h.shard, 1, "an earlier write waits for a key of the transaction in shard %v", h.shard)
 	}
@@ -225,7 +232,8 @@ func stepDone(p *fsm.Proposal) {
 		s.workerOf(r.shard()).inbox.post(finishUnfinished{r})
 		return
 	}
-	if lockOf(&p.Outcome) != nil {
+	if lock := lockOf(&p.Outcome); lock != nil {
+		h.txns.noteContested(lock.Key)
 		h.txns.conflicts.Add(1)
 		s.metrics.txns.conflicts.Inc()
 	}

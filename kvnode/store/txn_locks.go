@@ -2,6 +2,7 @@ package store
 
 import (
 	"slices"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -40,6 +41,7 @@ type lockWait struct {
 	// a time, starting with blockers[0].
 	blockers []fsm.Blocker
 	sinceMs  uint64
+	key      []byte   // the locked key at which the wait began
 	held     []string // the keys of a waiting write, which new transactions may not lock
 }
 
@@ -57,7 +59,7 @@ func (wl *workerLocks) holdRead(r *Request) bool {
 		r.refuse(refused(kvpb.Reason_REASON_TOO_STALE, h.shard, "a transaction has locked a key of the read, so only the leader can serve it"))
 		return true
 	}
-	r.wait = &lockWait{}
+	r.wait = &lockWait{key: blockers[0].Lock().Key}
 	wl.beginWait(r, blockers)
 	return true
 }
@@ -131,6 +133,7 @@ func (e writeLocked) handle(w *worker) {
 	if r.wait == nil {
 		r.wait = &lockWait{}
 	}
+	r.wait.key = lock.Key
 	h.txns.unhold(r.wait.held)
 	if p.Command.Kind == command.TxnPiece {
 		// Its reservation may be the whole pool. It keeps its earlier keys, or two busy ones could block it in turn.
@@ -205,25 +208,25 @@ func (t *replicaTxns) unhold(keys []string) {
 	}
 }
 
-// holdsKeyOf reports whether the command needs a key that is reserved for a blocked write. New transactions may not
-// lock reserved keys, nor a range that has one.
-func (t *replicaTxns) holdsKeyOf(c *command.Command) bool {
+// heldKeyOf returns a key that the command needs and that is reserved for a blocked write, or nil. New transactions may
+// not lock reserved keys, nor a range that has one.
+func (t *replicaTxns) heldKeyOf(c *command.Command) (least []byte) {
 	if len(t.held) == 0 {
-		return false
+		return nil
 	}
 	for key := range c.Accesses() {
 		if t.held[string(key)] > 0 {
-			return true
+			return key
 		}
 	}
 	if spans := c.Spans(); len(spans) > 0 {
 		for key := range t.held {
-			if spans.Contains(key) {
-				return true
+			if spans.Contains(key) && (least == nil || key < string(least)) {
+				least = []byte(key)
 			}
 		}
 	}
-	return false
+	return least
 }
 
 // beginWait makes a request wait for the transactions whose locks it has run into. The locks may have been released
@@ -233,6 +236,7 @@ func (wl *workerLocks) beginWait(r *Request, blockers []fsm.Blocker) {
 	r.wait.blockers, r.wait.sinceMs = blockers, wl.store.config.Raft.Elapsed()
 	h.txns.waiters.Add(1)
 	h.txns.lockWaits.Add(1)
+	h.txns.noteContested(r.wait.key)
 	wl.store.metrics.txns.lockWaits.Inc()
 	if d := h.raft.CheckLeading(); d != nil {
 		wl.refuseWaiter(r, d)
@@ -289,6 +293,8 @@ func (wl *workerLocks) reviewQueues(h *replicaHandle) {
 		over := q.part.Released() || now-q.sinceMs >= limit
 		if over {
 			ended = append(ended, q)
+		} else {
+			q.requests = slices.DeleteFunc(q.requests, func(r *Request) bool { return wl.refuseIfLate(r, now) })
 		}
 		return over
 	})
@@ -302,6 +308,17 @@ func (wl *workerLocks) reviewQueues(h *replicaHandle) {
 			wl.refuseWaiter(r, write.LockedError(r.wait.blockers[0].Lock(), h.raft.Now(), h.shard))
 		}
 	}
+}
+
+// refuseIfLate refuses a waiting request in the last ticks of its time, once it has used half of that. Without a response,
+// its router could only blame the store, and could not tell that a write has had no effect.
+func (wl *workerLocks) refuseIfLate(r *Request, nowMs uint64) bool {
+	left := r.deadline - min(r.deadline, nowMs)
+	if r.deadline == 0 || left > uint64(2*wl.store.config.TickEvery.Milliseconds()) || left > nowMs-r.wait.sinceMs {
+		return false
+	}
+	wl.refuseWaiter(r, write.LockedError(r.wait.blockers[0].Lock(), r.replica.raft.Now(), r.replica.shard))
+	return true
 }
 
 func (wl *workerLocks) refuseQueues(h *replicaHandle, why *kvpb.ErrorDetail) {
@@ -322,5 +339,7 @@ func (wl *workerLocks) refuseWaiter(r *Request, why *kvpb.ErrorDetail) {
 func (wl *workerLocks) endWait(r *Request) {
 	r.wait.blockers = nil
 	r.replica.txns.waiters.Add(-1)
-	wl.store.metrics.txns.lockWaitSeconds.Observe(float64(wl.store.config.Raft.Elapsed()-r.wait.sinceMs) / 1000)
+	took := time.Duration(wl.store.config.Raft.Elapsed()-r.wait.sinceMs) * time.Millisecond
+	wl.store.metrics.txns.lockWaitSeconds.Observe(took.Seconds())
+	r.noteWait(took, &kvpb.Wait{Cause: kvpb.Wait_CAUSE_LOCK, Key: r.wait.key})
 }

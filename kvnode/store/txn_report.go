@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -72,14 +73,31 @@ func (h *replicaHandle) reportTxns() *pdpb.TxnReport {
 		Open: uint32(counts.Parts), OpenBytes: uint64(counts.PartBytes), Decisions: uint32(counts.Commits),
 		Waiting: uint32(h.txns.waiters.Load()), Conflicts: h.txns.conflicts.Load(), LockWaits: h.txns.lockWaits.Load(),
 	}
+	if key := h.txns.contestedKey.Load(); key != nil {
+		r.Key = *key
+	}
 	if oldest := h.oldestPart(); oldest != nil {
 		r.OldestAgeMs, r.OldestHome = command.AgeMs(oldest.PreparedMs, h.raft.Now()), uint32(oldest.Home)
+		if r.Key == nil || r.OldestAgeMs >= oldTxnMs {
+			r.Key = reportedKey(oldest.FirstKey())
+		}
 	}
+	r.Freeze = h.reportFreeze()
 	if r.SizeVT() == 0 {
 		return nil
 	}
 	return r
 }
+
+// A report names up to maxReportedKeyBytes of one key. That of a transaction older than oldTxnMs goes first.
+const (
+	maxReportedKeyBytes = 128
+	oldTxnMs            = 1000
+)
+
+func reportedKey(key []byte) []byte { return bytes.Clone(key[:min(len(key), maxReportedKeyBytes)]) }
+
+func (t *replicaTxns) noteContested(key []byte) { t.contestedKey.Store(new(reportedKey(key))) }
 
 // txnTotals describes the transactions in the shards that this store leads. Followers are left out, so that a sum
 // over all stores counts each shard once.

@@ -101,6 +101,11 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 		return d
 	}
 	h.dropEarlyLease(&r.proposal.Command)
+	if ask := r.Call.GetSetFreeze(); ask != nil {
+		if d := h.admitFreeze(ask, &r.proposal.Command); d != nil {
+			return d
+		}
+	}
 	if d := h.checkLevel(&r.proposal.Command); d != nil {
 		return h.ifLeading(d)
 	}

@@ -46,6 +46,8 @@ type ShardFacts struct {
 	// decides the transaction's outcome. It is zero if no transaction is open.
 	TxnHome ident.ShardID
 	TxnAge  time.Duration
+	// Freeze is set if scripts hold back the expiry of keys for long.
+	Freeze *pdpb.FreezeReport
 	// TimeAhead is how far the shard's time is ahead of the stores' clocks.
 	TimeAhead time.Duration
 	// Redating is nil unless the shard's last reset has counted keys, or still sets their expiries back.
@@ -103,6 +105,7 @@ func (in Inspector) Shard(id ident.ShardID) ShardFacts {
 	f.TimeAhead = time.Duration(v.leaderReport(sh).GetTimeAheadS()) * time.Second
 	f.Redating = v.leaderReport(sh).GetRedating()
 	txns := v.leaderReport(sh).GetTxns()
+	f.Freeze = txns.GetFreeze()
 	if home := v.homeOfOldest(txns); home != nil {
 		f.TxnHome, f.TxnAge = home.id(), oldestAge(txns)
 	}

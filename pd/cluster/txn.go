@@ -54,7 +54,7 @@ func (v *View) Transactions(now time.Time) *pdpb.ListTransactionsResponse {
 		row := &pdpb.ShardTransactions{
 			Shard: uint64(sh.id()), LeaderStore: uint64(sh.leaderView.leader.Store()),
 			Open: r.GetOpen(), OpenBytes: r.GetOpenBytes(), Decisions: r.GetDecisions(), Waiting: r.GetWaiting(),
-			ConflictsPerSecond: rates.conflicts, LockWaitsPerSecond: rates.lockWaits,
+			ConflictsPerSecond: rates.conflicts, LockWaitsPerSecond: rates.lockWaits, Key: r.GetKey(),
 		}
 		if home := v.homeOfOldest(r); home != nil {
 			row.OldestAgeMs, row.OldestHomeShard = r.OldestAgeMs, uint64(home.id())
@@ -65,7 +65,7 @@ func (v *View) Transactions(now time.Time) *pdpb.ListTransactionsResponse {
 }
 
 // withoutTransactions returns the report without its transactions, for users who may only monitor. The report of a
-// transaction reveals the hash of one of its keys, which only administrators may see.
+// transaction reveals one of its keys, which only administrators may see.
 func withoutTransactions(r *pdpb.ReplicaReport) *pdpb.ReplicaReport {
 	if r.GetTxns() == nil {
 		return r

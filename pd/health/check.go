@@ -43,6 +43,7 @@ func (c *check) findAll() []Issue {
 		c.findUnrecorded(),
 		c.findLeaderless(),
 		c.findStuckTransactions(),
+		c.findFreezes(),
 		c.findTimeAhead(),
 		c.findOrphans(),
 		c.findUnreadyVoters(),

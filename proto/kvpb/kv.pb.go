@@ -490,7 +490,7 @@ type FreezeStep int32
 
 const (
 	FreezeStep_FREEZE_STEP_UNSPECIFIED FreezeStep = 0
-	// It has no effect while the namespace has another freeze.
+	// It has no effect while another freeze covers one of its keys.
 	FreezeStep_FREEZE_STEP_BEGIN FreezeStep = 1
 	// A freeze ends 3 s after its beginning or its last renewal, and after 60 s in any case.
 	FreezeStep_FREEZE_STEP_RENEW FreezeStep = 2
@@ -758,23 +758,47 @@ const (
 	Wait_CAUSE_LOCK Wait_Cause = 3
 	// A script's freeze.
 	Wait_CAUSE_FREEZE Wait_Cause = 4
+	// Only routers know the further causes. Scripts that have claimed its keys, or are ahead in its queue.
+	Wait_CAUSE_CLAIM Wait_Cause = 5
+	// A script's attempts that ended in conflicts.
+	Wait_CAUSE_CONFLICT Wait_Cause = 6
+	// The user has used up its share of time for freezes.
+	Wait_CAUSE_FREEZE_SHARE Wait_Cause = 7
+	// The measuring of a storage quota, or evictions.
+	Wait_CAUSE_QUOTA Wait_Cause = 8
+	// An election, or the search for the shard's leader.
+	Wait_CAUSE_LEADER Wait_Cause = 9
+	// A store that was slow, or refused as busy, and named no other cause.
+	Wait_CAUSE_STORE Wait_Cause = 10
 )
 
 // Enum value maps for Wait_Cause.
 var (
 	Wait_Cause_name = map[int32]string{
-		0: "CAUSE_UNSPECIFIED",
-		1: "CAUSE_OTHER_WORK",
-		2: "CAUSE_OWN_WORK",
-		3: "CAUSE_LOCK",
-		4: "CAUSE_FREEZE",
+		0:  "CAUSE_UNSPECIFIED",
+		1:  "CAUSE_OTHER_WORK",
+		2:  "CAUSE_OWN_WORK",
+		3:  "CAUSE_LOCK",
+		4:  "CAUSE_FREEZE",
+		5:  "CAUSE_CLAIM",
+		6:  "CAUSE_CONFLICT",
+		7:  "CAUSE_FREEZE_SHARE",
+		8:  "CAUSE_QUOTA",
+		9:  "CAUSE_LEADER",
+		10: "CAUSE_STORE",
 	}
 	Wait_Cause_value = map[string]int32{
-		"CAUSE_UNSPECIFIED": 0,
-		"CAUSE_OTHER_WORK":  1,
-		"CAUSE_OWN_WORK":    2,
-		"CAUSE_LOCK":        3,
-		"CAUSE_FREEZE":      4,
+		"CAUSE_UNSPECIFIED":  0,
+		"CAUSE_OTHER_WORK":   1,
+		"CAUSE_OWN_WORK":     2,
+		"CAUSE_LOCK":         3,
+		"CAUSE_FREEZE":       4,
+		"CAUSE_CLAIM":        5,
+		"CAUSE_CONFLICT":     6,
+		"CAUSE_FREEZE_SHARE": 7,
+		"CAUSE_QUOTA":        8,
+		"CAUSE_LEADER":       9,
+		"CAUSE_STORE":        10,
 	}
 )
 
@@ -5374,7 +5398,9 @@ type TxnLock struct {
 	// Since its part was prepared.
 	AgeMs uint64 `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	// Of the locked key.
-	Hash          uint32 `protobuf:"fixed32,3,opt,name=hash,proto3" json:"hash,omitempty"`
+	Hash uint32 `protobuf:"fixed32,3,opt,name=hash,proto3" json:"hash,omitempty"`
+	// The locked key, if it is known.
+	Key           []byte `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5428,6 +5454,13 @@ func (x *TxnLock) GetHash() uint32 {
 		return x.Hash
 	}
 	return 0
+}
+
+func (x *TxnLock) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
 }
 
 // FetchRequest is a linearizable read of keys of one shard. A second one shows whether they have
@@ -11390,13 +11423,18 @@ func (x *EvictRequest) GetPolicyRevision() uint64 {
 	return 0
 }
 
-// SetFreezeRequest stops or resumes expiry and eviction for one namespace in one shard.
+// SetFreezeRequest stops or resumes expiry and eviction for keys of one namespace in one shard.
 // Request.freeze_id names the freeze.
 type SetFreezeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Any key of the namespace in the shard.
-	Key           []byte     `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Step          FreezeStep `protobuf:"varint,2,opt,name=step,proto3,enum=miruvor.kv.v1.FreezeStep" json:"step,omitempty"`
+	Key  []byte     `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Step FreezeStep `protobuf:"varint,2,opt,name=step,proto3,enum=miruvor.kv.v1.FreezeStep" json:"step,omitempty"`
+	// At the beginning: the user and the ranges to freeze, as a command.FreezeScope. Empty stands for the whole namespace.
+	// A user who has used up its share gets QUOTA_EXCEEDED, with retry_after_ms.
+	Scope []byte `protobuf:"bytes,3,opt,name=scope,proto3" json:"scope,omitempty"`
+	// At a renewal or the end: routers hold back writers for the job, so all its time counts against its user's share.
+	ClaimsKeys    bool `protobuf:"varint,4,opt,name=claims_keys,json=claimsKeys,proto3" json:"claims_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11443,6 +11481,20 @@ func (x *SetFreezeRequest) GetStep() FreezeStep {
 		return x.Step
 	}
 	return FreezeStep_FREEZE_STEP_UNSPECIFIED
+}
+
+func (x *SetFreezeRequest) GetScope() []byte {
+	if x != nil {
+		return x.Scope
+	}
+	return nil
+}
+
+func (x *SetFreezeRequest) GetClaimsKeys() bool {
+	if x != nil {
+		return x.ClaimsKeys
+	}
+	return false
 }
 
 type SetFreezeResponse struct {
@@ -13173,8 +13225,11 @@ type Wait struct {
 	// The stored key that was locked or frozen.
 	Key []byte `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	// Checksums of the namespace's prefix and of the user's name, for whom the request has waited.
-	NamespaceSum  uint32 `protobuf:"fixed32,4,opt,name=namespace_sum,json=namespaceSum,proto3" json:"namespace_sum,omitempty"`
-	UserSum       uint32 `protobuf:"fixed32,5,opt,name=user_sum,json=userSum,proto3" json:"user_sum,omitempty"`
+	NamespaceSum uint32 `protobuf:"fixed32,4,opt,name=namespace_sum,json=namespaceSum,proto3" json:"namespace_sum,omitempty"`
+	UserSum      uint32 `protobuf:"fixed32,5,opt,name=user_sum,json=userSum,proto3" json:"user_sum,omitempty"`
+	// With CAUSE_LEADER, and with CAUSE_STORE.
+	Shard         uint64 `protobuf:"varint,6,opt,name=shard,proto3" json:"shard,omitempty"`
+	Store         uint64 `protobuf:"varint,7,opt,name=store,proto3" json:"store,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13240,6 +13295,20 @@ func (x *Wait) GetNamespaceSum() uint32 {
 func (x *Wait) GetUserSum() uint32 {
 	if x != nil {
 		return x.UserSum
+	}
+	return 0
+}
+
+func (x *Wait) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *Wait) GetStore() uint64 {
+	if x != nil {
+		return x.Store
 	}
 	return 0
 }
@@ -13486,7 +13555,9 @@ type ErrorDetail struct {
 	Gate *Gate `protobuf:"bytes,15,opt,name=gate,proto3" json:"gate,omitempty"`
 	// The limit that the request has met, such as "key", "value" or "reply"; "level" if it waits for a
 	// feature level. docs/operations/troubleshooting.md lists them.
-	Limit         string `protobuf:"bytes,16,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit string `protobuf:"bytes,16,opt,name=limit,proto3" json:"limit,omitempty"`
+	// With BUSY, within a store: the freeze that the request has met.
+	FreezeId      uint64 `protobuf:"fixed64,30,opt,name=freeze_id,json=freezeId,proto3" json:"freeze_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13631,6 +13702,13 @@ func (x *ErrorDetail) GetLimit() string {
 		return x.Limit
 	}
 	return ""
+}
+
+func (x *ErrorDetail) GetFreezeId() uint64 {
+	if x != nil {
+		return x.FreezeId
+	}
+	return 0
 }
 
 // ErrorTrailer decodes the trailer grpc-status-details-bin, a google.rpc.Status, for libraries that do not.
@@ -14153,11 +14231,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x11previous_versions\x18\x02 \x03(\x04R\x10previousVersions\"I\n" +
 	"\x10TxnForgetRequest\x125\n" +
 	"\battempts\x18\x01 \x03(\v2\x19.miruvor.kv.v1.TxnAttemptR\battempts\"\x13\n" +
-	"\x11TxnForgetResponse\"i\n" +
+	"\x11TxnForgetResponse\"{\n" +
 	"\aTxnLock\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\x12\x12\n" +
-	"\x04hash\x18\x03 \x01(\aR\x04hash\"\xe0\x01\n" +
+	"\x04hash\x18\x03 \x01(\aR\x04hash\x12\x10\n" +
+	"\x03key\x18\x04 \x01(\fR\x03key\"\xe0\x01\n" +
 	"\fFetchRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1f\n" +
 	"\vomit_values\x18\x02 \x01(\bR\n" +
@@ -14614,10 +14693,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bis_cache\x18\x02 \x01(\bR\aisCache\x12#\n" +
 	"\ronly_expiring\x18\x03 \x01(\bR\fonlyExpiring\x122\n" +
 	"\x06target\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.EvictTargetR\x06target\x12'\n" +
-	"\x0fpolicy_revision\x18\x05 \x01(\x04R\x0epolicyRevision\"S\n" +
+	"\x0fpolicy_revision\x18\x05 \x01(\x04R\x0epolicyRevision\"\x8a\x01\n" +
 	"\x10SetFreezeRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12-\n" +
-	"\x04step\x18\x02 \x01(\x0e2\x19.miruvor.kv.v1.FreezeStepR\x04step\".\n" +
+	"\x04step\x18\x02 \x01(\x0e2\x19.miruvor.kv.v1.FreezeStepR\x04step\x12\x14\n" +
+	"\x05scope\x18\x03 \x01(\fR\x05scope\x12\x1f\n" +
+	"\vclaims_keys\x18\x04 \x01(\bR\n" +
+	"claimsKeys\".\n" +
 	"\x11SetFreezeResponse\x12\x19\n" +
 	"\bin_force\x18\x01 \x01(\bR\ainForce\"k\n" +
 	"\vEvictTarget\x12\x12\n" +
@@ -14750,20 +14832,29 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"set_freeze\x18. \x01(\v2 .miruvor.kv.v1.SetFreezeResponseH\x00R\tsetFreeze\x12B\n" +
 	"\rpolicy_notice\x18< \x01(\v2\x1b.miruvor.kv.v1.PolicyNoticeH\x00R\fpolicyNoticeB\b\n" +
-	"\x06answer\"\x8d\x02\n" +
+	"\x06answer\"\xab\x03\n" +
 	"\x04Wait\x12/\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x19.miruvor.kv.v1.Wait.CauseR\x05cause\x12\x16\n" +
 	"\x06micros\x18\x02 \x01(\rR\x06micros\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12#\n" +
 	"\rnamespace_sum\x18\x04 \x01(\aR\fnamespaceSum\x12\x19\n" +
-	"\buser_sum\x18\x05 \x01(\aR\auserSum\"j\n" +
+	"\buser_sum\x18\x05 \x01(\aR\auserSum\x12\x14\n" +
+	"\x05shard\x18\x06 \x01(\x04R\x05shard\x12\x14\n" +
+	"\x05store\x18\a \x01(\x04R\x05store\"\xdb\x01\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10CAUSE_OTHER_WORK\x10\x01\x12\x12\n" +
 	"\x0eCAUSE_OWN_WORK\x10\x02\x12\x0e\n" +
 	"\n" +
 	"CAUSE_LOCK\x10\x03\x12\x10\n" +
-	"\fCAUSE_FREEZE\x10\x04\"H\n" +
+	"\fCAUSE_FREEZE\x10\x04\x12\x0f\n" +
+	"\vCAUSE_CLAIM\x10\x05\x12\x12\n" +
+	"\x0eCAUSE_CONFLICT\x10\x06\x12\x16\n" +
+	"\x12CAUSE_FREEZE_SHARE\x10\a\x12\x0f\n" +
+	"\vCAUSE_QUOTA\x10\b\x12\x10\n" +
+	"\fCAUSE_LEADER\x10\t\x12\x0f\n" +
+	"\vCAUSE_STORE\x10\n" +
+	"\"H\n" +
 	"\fPolicyNotice\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
 	"\tadditions\x18\x02 \x01(\x04R\tadditions\">\n" +
@@ -14778,7 +14869,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x03 \x01(\rR\n" +
 	"generation\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xc9\x04\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xe6\x04\n" +
 	"\vErrorDetail\x12'\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x13.miruvor.kv.v1.KindR\x04kind\x12-\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x15.miruvor.kv.v1.ReasonR\x06reason\x12\x18\n" +
@@ -14799,7 +14890,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"wrong_type\x18\r \x01(\bR\twrongType\x12&\n" +
 	"\x0fresult_not_kept\x18\x0e \x01(\bR\rresultNotKept\x12'\n" +
 	"\x04gate\x18\x0f \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\x12\x14\n" +
-	"\x05limit\x18\x10 \x01(\tR\x05limit\"D\n" +
+	"\x05limit\x18\x10 \x01(\tR\x05limit\x12\x1b\n" +
+	"\tfreeze_id\x18\x1e \x01(\x06R\bfreezeId\"D\n" +
 	"\fErrorTrailer\x124\n" +
 	"\adetails\x18\x03 \x03(\v2\x1a.miruvor.kv.v1.PackedErrorR\adetails\"Z\n" +
 	"\vPackedError\x12\x19\n" +

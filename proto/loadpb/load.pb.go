@@ -9,6 +9,7 @@
 package loadpb
 
 import (
+	kvpb "github.com/miruvor/miruvor/proto/kvpb"
 	pdpb "github.com/miruvor/miruvor/proto/pdpb"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
@@ -1108,7 +1109,9 @@ type SlowRequest struct {
 	WireUs   int64 `protobuf:"varint,13,opt,name=wire_us,json=wireUs,proto3" json:"wire_us,omitempty"`
 	StoreUs  int64 `protobuf:"varint,14,opt,name=store_us,json=storeUs,proto3" json:"store_us,omitempty"`
 	// Set if the user has logged in with a token.
-	TokenName     string `protobuf:"bytes,15,opt,name=token_name,json=tokenName,proto3" json:"token_name,omitempty"`
+	TokenName string `protobuf:"bytes,15,opt,name=token_name,json=tokenName,proto3" json:"token_name,omitempty"`
+	// Unset if no wait is known, as for a script that only computes.
+	Waited        *Wait `protobuf:"bytes,16,opt,name=waited,proto3" json:"waited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1248,6 +1251,109 @@ func (x *SlowRequest) GetTokenName() string {
 	return ""
 }
 
+func (x *SlowRequest) GetWaited() *Wait {
+	if x != nil {
+		return x.Waited
+	}
+	return nil
+}
+
+// Wait is what a request has waited for longest. Each name is empty if the caller may not see it.
+type Wait struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Cause  kvpb.Wait_Cause        `protobuf:"varint,1,opt,name=cause,proto3,enum=miruvor.kv.v1.Wait_Cause" json:"cause,omitempty"`
+	TookUs int64                  `protobuf:"varint,2,opt,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"`
+	// Of a lock.
+	Key *Key `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// Of a freeze, or of other work.
+	Namespace string `protobuf:"bytes,4,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	User      string `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
+	// With CAUSE_LEADER, and with CAUSE_STORE.
+	Shard         uint64 `protobuf:"varint,6,opt,name=shard,proto3" json:"shard,omitempty"`
+	Store         uint64 `protobuf:"varint,7,opt,name=store,proto3" json:"store,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Wait) Reset() {
+	*x = Wait{}
+	mi := &file_loadpb_load_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Wait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Wait) ProtoMessage() {}
+
+func (x *Wait) ProtoReflect() protoreflect.Message {
+	mi := &file_loadpb_load_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Wait.ProtoReflect.Descriptor instead.
+func (*Wait) Descriptor() ([]byte, []int) {
+	return file_loadpb_load_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Wait) GetCause() kvpb.Wait_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return kvpb.Wait_Cause(0)
+}
+
+func (x *Wait) GetTookUs() int64 {
+	if x != nil {
+		return x.TookUs
+	}
+	return 0
+}
+
+func (x *Wait) GetKey() *Key {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Wait) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Wait) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Wait) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *Wait) GetStore() uint64 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
 // A connection must match every field that is set.
 type ClientFilter struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1268,7 +1374,7 @@ type ClientFilter struct {
 
 func (x *ClientFilter) Reset() {
 	*x = ClientFilter{}
-	mi := &file_loadpb_load_proto_msgTypes[16]
+	mi := &file_loadpb_load_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1386,7 @@ func (x *ClientFilter) String() string {
 func (*ClientFilter) ProtoMessage() {}
 
 func (x *ClientFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[16]
+	mi := &file_loadpb_load_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1399,7 @@ func (x *ClientFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFilter.ProtoReflect.Descriptor instead.
 func (*ClientFilter) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{16}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ClientFilter) GetRouter() string {
@@ -1351,7 +1457,7 @@ type ListClientsRequest struct {
 
 func (x *ListClientsRequest) Reset() {
 	*x = ListClientsRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[17]
+	mi := &file_loadpb_load_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1363,7 +1469,7 @@ func (x *ListClientsRequest) String() string {
 func (*ListClientsRequest) ProtoMessage() {}
 
 func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[17]
+	mi := &file_loadpb_load_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1376,7 +1482,7 @@ func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
 func (*ListClientsRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{17}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListClientsRequest) GetFilter() *ClientFilter {
@@ -1413,7 +1519,7 @@ type ListClientsResponse struct {
 
 func (x *ListClientsResponse) Reset() {
 	*x = ListClientsResponse{}
-	mi := &file_loadpb_load_proto_msgTypes[18]
+	mi := &file_loadpb_load_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1531,7 @@ func (x *ListClientsResponse) String() string {
 func (*ListClientsResponse) ProtoMessage() {}
 
 func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[18]
+	mi := &file_loadpb_load_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1544,7 @@ func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsResponse.ProtoReflect.Descriptor instead.
 func (*ListClientsResponse) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{18}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListClientsResponse) GetCoverage() *Coverage {
@@ -1491,7 +1597,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_loadpb_load_proto_msgTypes[19]
+	mi := &file_loadpb_load_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1503,7 +1609,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[19]
+	mi := &file_loadpb_load_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1516,7 +1622,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{19}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Client) GetRouter() string {
@@ -1629,7 +1735,7 @@ type KillClientsRequest struct {
 
 func (x *KillClientsRequest) Reset() {
 	*x = KillClientsRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[20]
+	mi := &file_loadpb_load_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1641,7 +1747,7 @@ func (x *KillClientsRequest) String() string {
 func (*KillClientsRequest) ProtoMessage() {}
 
 func (x *KillClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[20]
+	mi := &file_loadpb_load_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1654,7 +1760,7 @@ func (x *KillClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillClientsRequest.ProtoReflect.Descriptor instead.
 func (*KillClientsRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{20}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *KillClientsRequest) GetFilter() *ClientFilter {
@@ -1682,7 +1788,7 @@ type KillClientsResponse struct {
 
 func (x *KillClientsResponse) Reset() {
 	*x = KillClientsResponse{}
-	mi := &file_loadpb_load_proto_msgTypes[21]
+	mi := &file_loadpb_load_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1800,7 @@ func (x *KillClientsResponse) String() string {
 func (*KillClientsResponse) ProtoMessage() {}
 
 func (x *KillClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[21]
+	mi := &file_loadpb_load_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1813,7 @@ func (x *KillClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillClientsResponse.ProtoReflect.Descriptor instead.
 func (*KillClientsResponse) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{21}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *KillClientsResponse) GetCoverage() *Coverage {
@@ -1733,7 +1839,7 @@ type CountNamespaceRequest struct {
 
 func (x *CountNamespaceRequest) Reset() {
 	*x = CountNamespaceRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[22]
+	mi := &file_loadpb_load_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1851,7 @@ func (x *CountNamespaceRequest) String() string {
 func (*CountNamespaceRequest) ProtoMessage() {}
 
 func (x *CountNamespaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[22]
+	mi := &file_loadpb_load_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1864,7 @@ func (x *CountNamespaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNamespaceRequest.ProtoReflect.Descriptor instead.
 func (*CountNamespaceRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{22}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CountNamespaceRequest) GetName() string {
@@ -1786,7 +1892,7 @@ type CountNamespaceResponse struct {
 
 func (x *CountNamespaceResponse) Reset() {
 	*x = CountNamespaceResponse{}
-	mi := &file_loadpb_load_proto_msgTypes[23]
+	mi := &file_loadpb_load_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1904,7 @@ func (x *CountNamespaceResponse) String() string {
 func (*CountNamespaceResponse) ProtoMessage() {}
 
 func (x *CountNamespaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[23]
+	mi := &file_loadpb_load_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1917,7 @@ func (x *CountNamespaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNamespaceResponse.ProtoReflect.Descriptor instead.
 func (*CountNamespaceResponse) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{23}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CountNamespaceResponse) GetCounted() bool {
@@ -1870,7 +1976,7 @@ type DatabaseSize struct {
 
 func (x *DatabaseSize) Reset() {
 	*x = DatabaseSize{}
-	mi := &file_loadpb_load_proto_msgTypes[24]
+	mi := &file_loadpb_load_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +1988,7 @@ func (x *DatabaseSize) String() string {
 func (*DatabaseSize) ProtoMessage() {}
 
 func (x *DatabaseSize) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[24]
+	mi := &file_loadpb_load_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +2001,7 @@ func (x *DatabaseSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseSize.ProtoReflect.Descriptor instead.
 func (*DatabaseSize) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{24}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DatabaseSize) GetDatabase() uint32 {
@@ -1930,7 +2036,7 @@ var File_loadpb_load_proto protoreflect.FileDescriptor
 
 const file_loadpb_load_proto_rawDesc = "" +
 	"\n" +
-	"\x11loadpb/load.proto\x12\x0fmiruvor.load.v1\x1a\x11pdpb/access.proto\"<\n" +
+	"\x11loadpb/load.proto\x12\x0fmiruvor.load.v1\x1a\rkvpb/kv.proto\x1a\x11pdpb/access.proto\"<\n" +
 	"\x0eGetLoadRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\"\xa5\x04\n" +
@@ -2012,7 +2118,7 @@ const file_loadpb_load_proto_rawDesc = "" +
 	" \x03(\v2\x1a.miruvor.load.v1.TokenLoadR\x06tokens\"S\n" +
 	"\tTokenLoad\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
-	"\atraffic\x18\x02 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\"\x96\x03\n" +
+	"\atraffic\x18\x02 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\"\xc5\x03\n" +
 	"\vSlowRequest\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x16\n" +
 	"\x06router\x18\x02 \x01(\tR\x06router\x12\x12\n" +
@@ -2031,7 +2137,16 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\awire_us\x18\r \x01(\x03R\x06wireUs\x12\x19\n" +
 	"\bstore_us\x18\x0e \x01(\x03R\astoreUs\x12\x1d\n" +
 	"\n" +
-	"token_name\x18\x0f \x01(\tR\ttokenName\"\xa6\x01\n" +
+	"token_name\x18\x0f \x01(\tR\ttokenName\x12-\n" +
+	"\x06waited\x18\x10 \x01(\v2\x15.miruvor.load.v1.WaitR\x06waited\"\xd6\x01\n" +
+	"\x04Wait\x12/\n" +
+	"\x05cause\x18\x01 \x01(\x0e2\x19.miruvor.kv.v1.Wait.CauseR\x05cause\x12\x17\n" +
+	"\atook_us\x18\x02 \x01(\x03R\x06tookUs\x12&\n" +
+	"\x03key\x18\x03 \x01(\v2\x14.miruvor.load.v1.KeyR\x03key\x12\x1c\n" +
+	"\tnamespace\x18\x04 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04user\x18\x05 \x01(\tR\x04user\x12\x14\n" +
+	"\x05shard\x18\x06 \x01(\x04R\x05shard\x12\x14\n" +
+	"\x05store\x18\a \x01(\x04R\x05store\"\xa6\x01\n" +
 	"\fClientFilter\x12\x16\n" +
 	"\x06router\x18\x01 \x01(\tR\x06router\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x12\n" +
@@ -2103,7 +2218,7 @@ func file_loadpb_load_proto_rawDescGZIP() []byte {
 	return file_loadpb_load_proto_rawDescData
 }
 
-var file_loadpb_load_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_loadpb_load_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_loadpb_load_proto_goTypes = []any{
 	(*GetLoadRequest)(nil),         // 0: miruvor.load.v1.GetLoadRequest
 	(*GetLoadResponse)(nil),        // 1: miruvor.load.v1.GetLoadResponse
@@ -2121,16 +2236,18 @@ var file_loadpb_load_proto_goTypes = []any{
 	(*Usage)(nil),                  // 13: miruvor.load.v1.Usage
 	(*TokenLoad)(nil),              // 14: miruvor.load.v1.TokenLoad
 	(*SlowRequest)(nil),            // 15: miruvor.load.v1.SlowRequest
-	(*ClientFilter)(nil),           // 16: miruvor.load.v1.ClientFilter
-	(*ListClientsRequest)(nil),     // 17: miruvor.load.v1.ListClientsRequest
-	(*ListClientsResponse)(nil),    // 18: miruvor.load.v1.ListClientsResponse
-	(*Client)(nil),                 // 19: miruvor.load.v1.Client
-	(*KillClientsRequest)(nil),     // 20: miruvor.load.v1.KillClientsRequest
-	(*KillClientsResponse)(nil),    // 21: miruvor.load.v1.KillClientsResponse
-	(*CountNamespaceRequest)(nil),  // 22: miruvor.load.v1.CountNamespaceRequest
-	(*CountNamespaceResponse)(nil), // 23: miruvor.load.v1.CountNamespaceResponse
-	(*DatabaseSize)(nil),           // 24: miruvor.load.v1.DatabaseSize
-	(*pdpb.EtcdState)(nil),         // 25: miruvor.pd.v1.EtcdState
+	(*Wait)(nil),                   // 16: miruvor.load.v1.Wait
+	(*ClientFilter)(nil),           // 17: miruvor.load.v1.ClientFilter
+	(*ListClientsRequest)(nil),     // 18: miruvor.load.v1.ListClientsRequest
+	(*ListClientsResponse)(nil),    // 19: miruvor.load.v1.ListClientsResponse
+	(*Client)(nil),                 // 20: miruvor.load.v1.Client
+	(*KillClientsRequest)(nil),     // 21: miruvor.load.v1.KillClientsRequest
+	(*KillClientsResponse)(nil),    // 22: miruvor.load.v1.KillClientsResponse
+	(*CountNamespaceRequest)(nil),  // 23: miruvor.load.v1.CountNamespaceRequest
+	(*CountNamespaceResponse)(nil), // 24: miruvor.load.v1.CountNamespaceResponse
+	(*DatabaseSize)(nil),           // 25: miruvor.load.v1.DatabaseSize
+	(kvpb.Wait_Cause)(0),           // 26: miruvor.kv.v1.Wait.Cause
+	(*pdpb.EtcdState)(nil),         // 27: miruvor.pd.v1.EtcdState
 }
 var file_loadpb_load_proto_depIdxs = []int32{
 	2,  // 0: miruvor.load.v1.GetLoadResponse.coverage:type_name -> miruvor.load.v1.Coverage
@@ -2142,7 +2259,7 @@ var file_loadpb_load_proto_depIdxs = []int32{
 	13, // 6: miruvor.load.v1.GetLoadResponse.users:type_name -> miruvor.load.v1.Usage
 	15, // 7: miruvor.load.v1.GetLoadResponse.slow_requests:type_name -> miruvor.load.v1.SlowRequest
 	9,  // 8: miruvor.load.v1.GetLoadResponse.namespaces:type_name -> miruvor.load.v1.NamespaceLoad
-	19, // 9: miruvor.load.v1.GetLoadResponse.clients:type_name -> miruvor.load.v1.Client
+	20, // 9: miruvor.load.v1.GetLoadResponse.clients:type_name -> miruvor.load.v1.Client
 	3,  // 10: miruvor.load.v1.Coverage.answered:type_name -> miruvor.load.v1.Responder
 	4,  // 11: miruvor.load.v1.Coverage.missing:type_name -> miruvor.load.v1.MissingRouter
 	6,  // 12: miruvor.load.v1.RouterLoad.traffic:type_name -> miruvor.load.v1.Traffic
@@ -2151,33 +2268,36 @@ var file_loadpb_load_proto_depIdxs = []int32{
 	10, // 15: miruvor.load.v1.KeyLoad.key:type_name -> miruvor.load.v1.Key
 	6,  // 16: miruvor.load.v1.KeyLoad.traffic:type_name -> miruvor.load.v1.Traffic
 	12, // 17: miruvor.load.v1.KeyLoad.users:type_name -> miruvor.load.v1.KeyUser
-	19, // 18: miruvor.load.v1.KeyLoad.clients:type_name -> miruvor.load.v1.Client
+	20, // 18: miruvor.load.v1.KeyLoad.clients:type_name -> miruvor.load.v1.Client
 	6,  // 19: miruvor.load.v1.Usage.traffic:type_name -> miruvor.load.v1.Traffic
 	14, // 20: miruvor.load.v1.Usage.tokens:type_name -> miruvor.load.v1.TokenLoad
 	6,  // 21: miruvor.load.v1.TokenLoad.traffic:type_name -> miruvor.load.v1.Traffic
 	10, // 22: miruvor.load.v1.SlowRequest.key:type_name -> miruvor.load.v1.Key
-	10, // 23: miruvor.load.v1.ClientFilter.key:type_name -> miruvor.load.v1.Key
-	16, // 24: miruvor.load.v1.ListClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
-	2,  // 25: miruvor.load.v1.ListClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
-	19, // 26: miruvor.load.v1.ListClientsResponse.clients:type_name -> miruvor.load.v1.Client
-	6,  // 27: miruvor.load.v1.Client.traffic:type_name -> miruvor.load.v1.Traffic
-	16, // 28: miruvor.load.v1.KillClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
-	2,  // 29: miruvor.load.v1.KillClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
-	24, // 30: miruvor.load.v1.CountNamespaceResponse.databases:type_name -> miruvor.load.v1.DatabaseSize
-	25, // 31: miruvor.load.v1.CountNamespaceResponse.etcd:type_name -> miruvor.pd.v1.EtcdState
-	0,  // 32: miruvor.load.v1.Load.GetLoad:input_type -> miruvor.load.v1.GetLoadRequest
-	17, // 33: miruvor.load.v1.Load.ListClients:input_type -> miruvor.load.v1.ListClientsRequest
-	20, // 34: miruvor.load.v1.Load.KillClients:input_type -> miruvor.load.v1.KillClientsRequest
-	22, // 35: miruvor.load.v1.Load.CountNamespace:input_type -> miruvor.load.v1.CountNamespaceRequest
-	1,  // 36: miruvor.load.v1.Load.GetLoad:output_type -> miruvor.load.v1.GetLoadResponse
-	18, // 37: miruvor.load.v1.Load.ListClients:output_type -> miruvor.load.v1.ListClientsResponse
-	21, // 38: miruvor.load.v1.Load.KillClients:output_type -> miruvor.load.v1.KillClientsResponse
-	23, // 39: miruvor.load.v1.Load.CountNamespace:output_type -> miruvor.load.v1.CountNamespaceResponse
-	36, // [36:40] is the sub-list for method output_type
-	32, // [32:36] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	16, // 23: miruvor.load.v1.SlowRequest.waited:type_name -> miruvor.load.v1.Wait
+	26, // 24: miruvor.load.v1.Wait.cause:type_name -> miruvor.kv.v1.Wait.Cause
+	10, // 25: miruvor.load.v1.Wait.key:type_name -> miruvor.load.v1.Key
+	10, // 26: miruvor.load.v1.ClientFilter.key:type_name -> miruvor.load.v1.Key
+	17, // 27: miruvor.load.v1.ListClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
+	2,  // 28: miruvor.load.v1.ListClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
+	20, // 29: miruvor.load.v1.ListClientsResponse.clients:type_name -> miruvor.load.v1.Client
+	6,  // 30: miruvor.load.v1.Client.traffic:type_name -> miruvor.load.v1.Traffic
+	17, // 31: miruvor.load.v1.KillClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
+	2,  // 32: miruvor.load.v1.KillClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
+	25, // 33: miruvor.load.v1.CountNamespaceResponse.databases:type_name -> miruvor.load.v1.DatabaseSize
+	27, // 34: miruvor.load.v1.CountNamespaceResponse.etcd:type_name -> miruvor.pd.v1.EtcdState
+	0,  // 35: miruvor.load.v1.Load.GetLoad:input_type -> miruvor.load.v1.GetLoadRequest
+	18, // 36: miruvor.load.v1.Load.ListClients:input_type -> miruvor.load.v1.ListClientsRequest
+	21, // 37: miruvor.load.v1.Load.KillClients:input_type -> miruvor.load.v1.KillClientsRequest
+	23, // 38: miruvor.load.v1.Load.CountNamespace:input_type -> miruvor.load.v1.CountNamespaceRequest
+	1,  // 39: miruvor.load.v1.Load.GetLoad:output_type -> miruvor.load.v1.GetLoadResponse
+	19, // 40: miruvor.load.v1.Load.ListClients:output_type -> miruvor.load.v1.ListClientsResponse
+	22, // 41: miruvor.load.v1.Load.KillClients:output_type -> miruvor.load.v1.KillClientsResponse
+	24, // 42: miruvor.load.v1.Load.CountNamespace:output_type -> miruvor.load.v1.CountNamespaceResponse
+	39, // [39:43] is the sub-list for method output_type
+	35, // [35:39] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_loadpb_load_proto_init() }
@@ -2191,7 +2311,7 @@ func file_loadpb_load_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_loadpb_load_proto_rawDesc), len(file_loadpb_load_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

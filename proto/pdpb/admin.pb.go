@@ -3317,8 +3317,10 @@ type ShardTransactions struct {
 	// Steps of transactions that met a lock and were refused, and other requests that waited for one.
 	ConflictsPerSecond float64 `protobuf:"fixed64,10,opt,name=conflicts_per_second,json=conflictsPerSecond,proto3" json:"conflicts_per_second,omitempty"`
 	LockWaitsPerSecond float64 `protobuf:"fixed64,11,opt,name=lock_waits_per_second,json=lockWaitsPerSecond,proto3" json:"lock_waits_per_second,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Up to 128 bytes of the key at whose lock the last of those happened, or of a key of an old transaction.
+	Key           []byte `protobuf:"bytes,12,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardTransactions) Reset() {
@@ -3426,6 +3428,13 @@ func (x *ShardTransactions) GetLockWaitsPerSecond() float64 {
 		return x.LockWaitsPerSecond
 	}
 	return 0
+}
+
+func (x *ShardTransactions) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
 }
 
 var File_pdpb_admin_proto protoreflect.FileDescriptor
@@ -3658,7 +3667,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x06shards\x18\x01 \x03(\v2 .miruvor.pd.v1.ShardTransactionsR\x06shards\x12\x1e\n" +
 	"\n" +
 	"leaderless\x18\x02 \x03(\x04R\n" +
-	"leaderless\"\x82\x03\n" +
+	"leaderless\"\x94\x03\n" +
 	"\x11ShardTransactions\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x12\n" +
@@ -3672,7 +3681,8 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\awaiting\x18\t \x01(\rR\awaiting\x120\n" +
 	"\x14conflicts_per_second\x18\n" +
 	" \x01(\x01R\x12conflictsPerSecond\x121\n" +
-	"\x15lock_waits_per_second\x18\v \x01(\x01R\x12lockWaitsPerSecond*\xa5\x02\n" +
+	"\x15lock_waits_per_second\x18\v \x01(\x01R\x12lockWaitsPerSecond\x12\x10\n" +
+	"\x03key\x18\f \x01(\fR\x03key*\xa5\x02\n" +
 	"\vStoreAction\x12\x1c\n" +
 	"\x18STORE_ACTION_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12STORE_ACTION_DRAIN\x10\x01\x12\x18\n" +

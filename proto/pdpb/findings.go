@@ -16,6 +16,7 @@ const (
 	FindingWritesWait        = "writes_wait"        // a shard refuses writes with BUSY, because its majority needs a replica that is being rebuilt
 	FindingRoomNeeded        = "room_needed"        // a store has no room for a second copy of a shard that it must rebuild
 	FindingConflict          = "conflict"           // processes disagree about the cluster's past, as after a start on copied volumes
+	FindingFreeze            = "freeze"             // the scripts of a user hold back the expiry of keys for long; the entry has one of the shards
 	FindingTxnStuck          = "txn_stuck"          // a transaction has held locks for over 10 s; the entry has the shard that decides it
 	FindingShardTimeAhead    = "shard_time_ahead"   // the time of shards is ahead of the stores' clocks, so their keys do not expire
 	FindingKeysExpiredEarly  = "keys_expired_early" // clocks that were ahead may have ended TTLs early

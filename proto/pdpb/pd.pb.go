@@ -1600,8 +1600,12 @@ type TxnReport struct {
 	Waiting uint32 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// Since the replica started in this process: the steps of transactions that met a lock and were
 	// refused, and the other requests that had to wait for one.
-	Conflicts     uint64 `protobuf:"varint,7,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
-	LockWaits     uint64 `protobuf:"varint,8,opt,name=lock_waits,json=lockWaits,proto3" json:"lock_waits,omitempty"`
+	Conflicts uint64 `protobuf:"varint,7,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
+	LockWaits uint64 `protobuf:"varint,8,opt,name=lock_waits,json=lockWaits,proto3" json:"lock_waits,omitempty"`
+	// Up to 128 bytes of the key at whose lock the last of those happened, or of a key of an old transaction.
+	Key []byte `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`
+	// Set during a long freeze, and for a while after freezes have held back others.
+	Freeze        *FreezeReport `protobuf:"bytes,10,opt,name=freeze,proto3" json:"freeze,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1692,6 +1696,91 @@ func (x *TxnReport) GetLockWaits() uint64 {
 	return 0
 }
 
+func (x *TxnReport) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *TxnReport) GetFreeze() *FreezeReport {
+	if x != nil {
+		return x.Freeze
+	}
+	return nil
+}
+
+// FreezeReport names a user whose scripts hold back the expiry of keys.
+type FreezeReport struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	User      string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	// Of the user's oldest freeze in force, or zero.
+	AgeMs uint64 `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// Others have lately waited for seconds.
+	HeldOthers    bool `protobuf:"varint,4,opt,name=held_others,json=heldOthers,proto3" json:"held_others,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FreezeReport) Reset() {
+	*x = FreezeReport{}
+	mi := &file_pdpb_pd_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FreezeReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FreezeReport) ProtoMessage() {}
+
+func (x *FreezeReport) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FreezeReport.ProtoReflect.Descriptor instead.
+func (*FreezeReport) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *FreezeReport) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *FreezeReport) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *FreezeReport) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *FreezeReport) GetHeldOthers() bool {
+	if x != nil {
+		return x.HeldOthers
+	}
+	return false
+}
+
 // SplitReport is one store's part in an attempt to split a shard.
 type SplitReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1715,7 +1804,7 @@ type SplitReport struct {
 
 func (x *SplitReport) Reset() {
 	*x = SplitReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[14]
+	mi := &file_pdpb_pd_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1727,7 +1816,7 @@ func (x *SplitReport) String() string {
 func (*SplitReport) ProtoMessage() {}
 
 func (x *SplitReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[14]
+	mi := &file_pdpb_pd_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1740,7 +1829,7 @@ func (x *SplitReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitReport.ProtoReflect.Descriptor instead.
 func (*SplitReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SplitReport) GetChild() uint64 {
@@ -1812,7 +1901,7 @@ type CopySummary struct {
 
 func (x *CopySummary) Reset() {
 	*x = CopySummary{}
-	mi := &file_pdpb_pd_proto_msgTypes[15]
+	mi := &file_pdpb_pd_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1824,7 +1913,7 @@ func (x *CopySummary) String() string {
 func (*CopySummary) ProtoMessage() {}
 
 func (x *CopySummary) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[15]
+	mi := &file_pdpb_pd_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1837,7 +1926,7 @@ func (x *CopySummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopySummary.ProtoReflect.Descriptor instead.
 func (*CopySummary) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{15}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CopySummary) GetRecords() uint64 {
@@ -1878,7 +1967,7 @@ type EndProof struct {
 
 func (x *EndProof) Reset() {
 	*x = EndProof{}
-	mi := &file_pdpb_pd_proto_msgTypes[16]
+	mi := &file_pdpb_pd_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1890,7 +1979,7 @@ func (x *EndProof) String() string {
 func (*EndProof) ProtoMessage() {}
 
 func (x *EndProof) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[16]
+	mi := &file_pdpb_pd_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1903,7 +1992,7 @@ func (x *EndProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProof.ProtoReflect.Descriptor instead.
 func (*EndProof) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{16}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EndProof) GetParent() uint64 {
@@ -1956,7 +2045,7 @@ type FollowerProgress struct {
 
 func (x *FollowerProgress) Reset() {
 	*x = FollowerProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[17]
+	mi := &file_pdpb_pd_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2057,7 @@ func (x *FollowerProgress) String() string {
 func (*FollowerProgress) ProtoMessage() {}
 
 func (x *FollowerProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[17]
+	mi := &file_pdpb_pd_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2070,7 @@ func (x *FollowerProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerProgress.ProtoReflect.Descriptor instead.
 func (*FollowerProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{17}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FollowerProgress) GetPeer() uint64 {
@@ -2043,7 +2132,7 @@ type SealReport struct {
 
 func (x *SealReport) Reset() {
 	*x = SealReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[18]
+	mi := &file_pdpb_pd_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2144,7 @@ func (x *SealReport) String() string {
 func (*SealReport) ProtoMessage() {}
 
 func (x *SealReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[18]
+	mi := &file_pdpb_pd_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2157,7 @@ func (x *SealReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReport.ProtoReflect.Descriptor instead.
 func (*SealReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SealReport) GetGeneration() uint32 {
@@ -2159,7 +2248,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_pdpb_pd_proto_msgTypes[19]
+	mi := &file_pdpb_pd_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2171,7 +2260,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[19]
+	mi := &file_pdpb_pd_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2184,7 +2273,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{19}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LogPosition) GetIndex() uint64 {
@@ -2214,7 +2303,7 @@ type SnapshotProgress struct {
 
 func (x *SnapshotProgress) Reset() {
 	*x = SnapshotProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[20]
+	mi := &file_pdpb_pd_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2315,7 @@ func (x *SnapshotProgress) String() string {
 func (*SnapshotProgress) ProtoMessage() {}
 
 func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[20]
+	mi := &file_pdpb_pd_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2328,7 @@ func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotProgress.ProtoReflect.Descriptor instead.
 func (*SnapshotProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{20}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SnapshotProgress) GetPeer() uint64 {
@@ -2299,7 +2388,7 @@ type StoreStats struct {
 
 func (x *StoreStats) Reset() {
 	*x = StoreStats{}
-	mi := &file_pdpb_pd_proto_msgTypes[21]
+	mi := &file_pdpb_pd_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2400,7 @@ func (x *StoreStats) String() string {
 func (*StoreStats) ProtoMessage() {}
 
 func (x *StoreStats) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[21]
+	mi := &file_pdpb_pd_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2413,7 @@ func (x *StoreStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStats.ProtoReflect.Descriptor instead.
 func (*StoreStats) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{21}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StoreStats) GetCapacityBytes() uint64 {
@@ -2464,7 +2553,7 @@ type NamespaceWork struct {
 
 func (x *NamespaceWork) Reset() {
 	*x = NamespaceWork{}
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2565,7 @@ func (x *NamespaceWork) String() string {
 func (*NamespaceWork) ProtoMessage() {}
 
 func (x *NamespaceWork) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2578,7 @@ func (x *NamespaceWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceWork.ProtoReflect.Descriptor instead.
 func (*NamespaceWork) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NamespaceWork) GetName() string {
@@ -2523,7 +2612,7 @@ type ProcessUsage struct {
 
 func (x *ProcessUsage) Reset() {
 	*x = ProcessUsage{}
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2535,7 +2624,7 @@ func (x *ProcessUsage) String() string {
 func (*ProcessUsage) ProtoMessage() {}
 
 func (x *ProcessUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2548,7 +2637,7 @@ func (x *ProcessUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessUsage.ProtoReflect.Descriptor instead.
 func (*ProcessUsage) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ProcessUsage) GetVersion() string {
@@ -2605,7 +2694,7 @@ type DurabilityReport struct {
 
 func (x *DurabilityReport) Reset() {
 	*x = DurabilityReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +2706,7 @@ func (x *DurabilityReport) String() string {
 func (*DurabilityReport) ProtoMessage() {}
 
 func (x *DurabilityReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +2719,7 @@ func (x *DurabilityReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DurabilityReport.ProtoReflect.Descriptor instead.
 func (*DurabilityReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DurabilityReport) GetRevision() uint64 {
@@ -2685,7 +2774,7 @@ type BrokenLink struct {
 
 func (x *BrokenLink) Reset() {
 	*x = BrokenLink{}
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2697,7 +2786,7 @@ func (x *BrokenLink) String() string {
 func (*BrokenLink) ProtoMessage() {}
 
 func (x *BrokenLink) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2710,7 +2799,7 @@ func (x *BrokenLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
 func (*BrokenLink) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BrokenLink) GetStore() uint64 {
@@ -2761,7 +2850,7 @@ type StoreProblem struct {
 
 func (x *StoreProblem) Reset() {
 	*x = StoreProblem{}
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2773,7 +2862,7 @@ func (x *StoreProblem) String() string {
 func (*StoreProblem) ProtoMessage() {}
 
 func (x *StoreProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2786,7 +2875,7 @@ func (x *StoreProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreProblem.ProtoReflect.Descriptor instead.
 func (*StoreProblem) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StoreProblem) GetKind() string {
@@ -2833,7 +2922,7 @@ type StoreReport struct {
 
 func (x *StoreReport) Reset() {
 	*x = StoreReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +2934,7 @@ func (x *StoreReport) String() string {
 func (*StoreReport) ProtoMessage() {}
 
 func (x *StoreReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +2947,7 @@ func (x *StoreReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreReport.ProtoReflect.Descriptor instead.
 func (*StoreReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StoreReport) GetIdentity() *RegisterRequest {
@@ -2950,7 +3039,7 @@ type Orders struct {
 
 func (x *Orders) Reset() {
 	*x = Orders{}
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +3051,7 @@ func (x *Orders) String() string {
 func (*Orders) ProtoMessage() {}
 
 func (x *Orders) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +3064,7 @@ func (x *Orders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orders.ProtoReflect.Descriptor instead.
 func (*Orders) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Orders) GetOrders() []*Order {
@@ -3098,7 +3187,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3110,7 +3199,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3123,7 +3212,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Order) GetShard() *metapb.Shard {
@@ -3430,7 +3519,7 @@ type Suspend struct {
 
 func (x *Suspend) Reset() {
 	*x = Suspend{}
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3442,7 +3531,7 @@ func (x *Suspend) String() string {
 func (*Suspend) ProtoMessage() {}
 
 func (x *Suspend) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3455,7 +3544,7 @@ func (x *Suspend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspend.ProtoReflect.Descriptor instead.
 func (*Suspend) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Suspend) GetCopy() uint32 {
@@ -3487,7 +3576,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3588,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +3601,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
 }
 
 type Form struct {
@@ -3523,7 +3612,7 @@ type Form struct {
 
 func (x *Form) Reset() {
 	*x = Form{}
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3535,7 +3624,7 @@ func (x *Form) String() string {
 func (*Form) ProtoMessage() {}
 
 func (x *Form) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3548,7 +3637,7 @@ func (x *Form) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Form.ProtoReflect.Descriptor instead.
 func (*Form) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
 }
 
 type Create struct {
@@ -3559,7 +3648,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3571,7 +3660,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3584,7 +3673,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
 }
 
 // Change is an atomic membership change. With several parts it goes through a joint
@@ -3603,7 +3692,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3615,7 +3704,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3628,7 +3717,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Change) GetConfIndex() uint64 {
@@ -3662,7 +3751,7 @@ type PeerChange struct {
 
 func (x *PeerChange) Reset() {
 	*x = PeerChange{}
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +3763,7 @@ func (x *PeerChange) String() string {
 func (*PeerChange) ProtoMessage() {}
 
 func (x *PeerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +3776,7 @@ func (x *PeerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerChange.ProtoReflect.Descriptor instead.
 func (*PeerChange) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PeerChange) GetKind() PeerChangeKind {
@@ -3713,7 +3802,7 @@ type RaiseFence struct {
 
 func (x *RaiseFence) Reset() {
 	*x = RaiseFence{}
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3725,7 +3814,7 @@ func (x *RaiseFence) String() string {
 func (*RaiseFence) ProtoMessage() {}
 
 func (x *RaiseFence) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3738,7 +3827,7 @@ func (x *RaiseFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFence.ProtoReflect.Descriptor instead.
 func (*RaiseFence) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RaiseFence) GetFence() *metapb.Fence {
@@ -3760,7 +3849,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3772,7 +3861,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3785,7 +3874,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Transfer) GetTo() uint64 {
@@ -3813,7 +3902,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3825,7 +3914,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3838,7 +3927,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Admit) GetPeer() uint64 {
@@ -3860,7 +3949,7 @@ type Discard struct {
 
 func (x *Discard) Reset() {
 	*x = Discard{}
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3872,7 +3961,7 @@ func (x *Discard) String() string {
 func (*Discard) ProtoMessage() {}
 
 func (x *Discard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3885,7 +3974,7 @@ func (x *Discard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Discard.ProtoReflect.Descriptor instead.
 func (*Discard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Discard) GetPeer() uint64 {
@@ -3915,7 +4004,7 @@ type MakeRoom struct {
 
 func (x *MakeRoom) Reset() {
 	*x = MakeRoom{}
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4016,7 @@ func (x *MakeRoom) String() string {
 func (*MakeRoom) ProtoMessage() {}
 
 func (x *MakeRoom) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4029,7 @@ func (x *MakeRoom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeRoom.ProtoReflect.Descriptor instead.
 func (*MakeRoom) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MakeRoom) GetPeer() uint64 {
@@ -3967,7 +4056,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3979,7 +4068,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3992,7 +4081,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Seal) GetGeneration() uint32 {
@@ -4018,7 +4107,7 @@ type Unseal struct {
 
 func (x *Unseal) Reset() {
 	*x = Unseal{}
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4030,7 +4119,7 @@ func (x *Unseal) String() string {
 func (*Unseal) ProtoMessage() {}
 
 func (x *Unseal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4043,7 +4132,7 @@ func (x *Unseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unseal.ProtoReflect.Descriptor instead.
 func (*Unseal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Unseal) GetAttempt() uint64 {
@@ -4061,7 +4150,7 @@ type PrepareSplit struct {
 
 func (x *PrepareSplit) Reset() {
 	*x = PrepareSplit{}
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4073,7 +4162,7 @@ func (x *PrepareSplit) String() string {
 func (*PrepareSplit) ProtoMessage() {}
 
 func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4086,7 +4175,7 @@ func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareSplit.ProtoReflect.Descriptor instead.
 func (*PrepareSplit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
 }
 
 // Mark has no effect if the applied configuration is another one, or if the shard's fence is above
@@ -4100,7 +4189,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4112,7 +4201,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4125,7 +4214,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Mark) GetConfIndex() uint64 {
@@ -4145,7 +4234,7 @@ type EndShard struct {
 
 func (x *EndShard) Reset() {
 	*x = EndShard{}
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4157,7 +4246,7 @@ func (x *EndShard) String() string {
 func (*EndShard) ProtoMessage() {}
 
 func (x *EndShard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4170,7 +4259,7 @@ func (x *EndShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndShard.ProtoReflect.Descriptor instead.
 func (*EndShard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *EndShard) GetConfIndex() uint64 {
@@ -4189,7 +4278,7 @@ type CopyParent struct {
 
 func (x *CopyParent) Reset() {
 	*x = CopyParent{}
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4201,7 +4290,7 @@ func (x *CopyParent) String() string {
 func (*CopyParent) ProtoMessage() {}
 
 func (x *CopyParent) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4214,7 +4303,7 @@ func (x *CopyParent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyParent.ProtoReflect.Descriptor instead.
 func (*CopyParent) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
 }
 
 // RouteVersion orders the states of the route table. After a change of revision only a full
@@ -4229,7 +4318,7 @@ type RouteVersion struct {
 
 func (x *RouteVersion) Reset() {
 	*x = RouteVersion{}
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4241,7 +4330,7 @@ func (x *RouteVersion) String() string {
 func (*RouteVersion) ProtoMessage() {}
 
 func (x *RouteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4254,7 +4343,7 @@ func (x *RouteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteVersion.ProtoReflect.Descriptor instead.
 func (*RouteVersion) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RouteVersion) GetRevision() uint64 {
@@ -4286,7 +4375,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4298,7 +4387,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4311,7 +4400,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Route) GetShard() uint64 {
@@ -4371,7 +4460,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +4472,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +4485,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *WatchRoutesRequest) GetFrom() *RouteVersion {
@@ -4453,7 +4542,7 @@ type RouteUpdate struct {
 
 func (x *RouteUpdate) Reset() {
 	*x = RouteUpdate{}
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4465,7 +4554,7 @@ func (x *RouteUpdate) String() string {
 func (*RouteUpdate) ProtoMessage() {}
 
 func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4478,7 +4567,7 @@ func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteUpdate.ProtoReflect.Descriptor instead.
 func (*RouteUpdate) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RouteUpdate) GetVersion() *RouteVersion {
@@ -4582,7 +4671,7 @@ type RouterReport struct {
 
 func (x *RouterReport) Reset() {
 	*x = RouterReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4594,7 +4683,7 @@ func (x *RouterReport) String() string {
 func (*RouterReport) ProtoMessage() {}
 
 func (x *RouterReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4607,7 +4696,7 @@ func (x *RouterReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterReport.ProtoReflect.Descriptor instead.
 func (*RouterReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RouterReport) GetGrpcAddr() string {
@@ -4717,7 +4806,7 @@ type RouterState struct {
 
 func (x *RouterState) Reset() {
 	*x = RouterState{}
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4729,7 +4818,7 @@ func (x *RouterState) String() string {
 func (*RouterState) ProtoMessage() {}
 
 func (x *RouterState) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4742,7 +4831,7 @@ func (x *RouterState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterState.ProtoReflect.Descriptor instead.
 func (*RouterState) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RouterState) GetInstance() string {
@@ -4847,7 +4936,7 @@ type Timeouts struct {
 
 func (x *Timeouts) Reset() {
 	*x = Timeouts{}
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4859,7 +4948,7 @@ func (x *Timeouts) String() string {
 func (*Timeouts) ProtoMessage() {}
 
 func (x *Timeouts) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4872,7 +4961,7 @@ func (x *Timeouts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeouts.ProtoReflect.Descriptor instead.
 func (*Timeouts) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Timeouts) GetCause() TimeoutCause {
@@ -4940,7 +5029,7 @@ type LimitRefusals struct {
 
 func (x *LimitRefusals) Reset() {
 	*x = LimitRefusals{}
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4952,7 +5041,7 @@ func (x *LimitRefusals) String() string {
 func (*LimitRefusals) ProtoMessage() {}
 
 func (x *LimitRefusals) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4965,7 +5054,7 @@ func (x *LimitRefusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRefusals.ProtoReflect.Descriptor instead.
 func (*LimitRefusals) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LimitRefusals) GetNamespace() string {
@@ -5022,7 +5111,7 @@ type RouterTraffic struct {
 
 func (x *RouterTraffic) Reset() {
 	*x = RouterTraffic{}
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5034,7 +5123,7 @@ func (x *RouterTraffic) String() string {
 func (*RouterTraffic) ProtoMessage() {}
 
 func (x *RouterTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5047,7 +5136,7 @@ func (x *RouterTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterTraffic.ProtoReflect.Descriptor instead.
 func (*RouterTraffic) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RouterTraffic) GetLabels() map[string]string {
@@ -5098,7 +5187,7 @@ type ObservedMode struct {
 
 func (x *ObservedMode) Reset() {
 	*x = ObservedMode{}
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5110,7 +5199,7 @@ func (x *ObservedMode) String() string {
 func (*ObservedMode) ProtoMessage() {}
 
 func (x *ObservedMode) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5123,7 +5212,7 @@ func (x *ObservedMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservedMode.ProtoReflect.Descriptor instead.
 func (*ObservedMode) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ObservedMode) GetName() string {
@@ -5150,7 +5239,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5251,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5264,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RouterAck) GetWantsState() bool {
@@ -5193,7 +5282,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5205,7 +5294,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5218,7 +5307,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
 }
 
 type ClusterStatusResponse struct {
@@ -5270,7 +5359,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5282,7 +5371,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5295,7 +5384,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -5496,7 +5585,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5508,7 +5597,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5521,7 +5610,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Finding) GetWhat() string {
@@ -5588,7 +5677,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5600,7 +5689,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5613,7 +5702,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
 }
 
 type ListStoresResponse struct {
@@ -5625,7 +5714,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5637,7 +5726,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5650,7 +5739,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -5680,7 +5769,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5692,7 +5781,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5705,7 +5794,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -5782,7 +5871,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5794,7 +5883,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +5896,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -5826,7 +5915,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5838,7 +5927,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5851,7 +5940,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -5879,7 +5968,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5891,7 +5980,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5904,7 +5993,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -5966,7 +6055,7 @@ type SplitProgress struct {
 
 func (x *SplitProgress) Reset() {
 	*x = SplitProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[67]
+	mi := &file_pdpb_pd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5978,7 +6067,7 @@ func (x *SplitProgress) String() string {
 func (*SplitProgress) ProtoMessage() {}
 
 func (x *SplitProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[67]
+	mi := &file_pdpb_pd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5991,7 +6080,7 @@ func (x *SplitProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitProgress.ProtoReflect.Descriptor instead.
 func (*SplitProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SplitProgress) GetSteps() []string {
@@ -6054,7 +6143,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[68]
+	mi := &file_pdpb_pd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6066,7 +6155,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[68]
+	mi := &file_pdpb_pd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6079,7 +6168,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{68}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -6120,7 +6209,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[69]
+	mi := &file_pdpb_pd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6132,7 +6221,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[69]
+	mi := &file_pdpb_pd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6145,7 +6234,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{69}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -6209,7 +6298,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[70]
+	mi := &file_pdpb_pd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6221,7 +6310,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[70]
+	mi := &file_pdpb_pd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6234,7 +6323,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{70}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -6332,7 +6421,7 @@ type LevelStatus struct {
 
 func (x *LevelStatus) Reset() {
 	*x = LevelStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[71]
+	mi := &file_pdpb_pd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6344,7 +6433,7 @@ func (x *LevelStatus) String() string {
 func (*LevelStatus) ProtoMessage() {}
 
 func (x *LevelStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[71]
+	mi := &file_pdpb_pd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6357,7 +6446,7 @@ func (x *LevelStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
 func (*LevelStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{71}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LevelStatus) GetLevel() uint32 {
@@ -6416,7 +6505,7 @@ type RecordsCopy struct {
 
 func (x *RecordsCopy) Reset() {
 	*x = RecordsCopy{}
-	mi := &file_pdpb_pd_proto_msgTypes[72]
+	mi := &file_pdpb_pd_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6428,7 +6517,7 @@ func (x *RecordsCopy) String() string {
 func (*RecordsCopy) ProtoMessage() {}
 
 func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[72]
+	mi := &file_pdpb_pd_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6441,7 +6530,7 @@ func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsCopy.ProtoReflect.Descriptor instead.
 func (*RecordsCopy) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{72}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RecordsCopy) GetTerm() uint64 {
@@ -6500,7 +6589,7 @@ type OfferRecordsRequest struct {
 
 func (x *OfferRecordsRequest) Reset() {
 	*x = OfferRecordsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[73]
+	mi := &file_pdpb_pd_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6512,7 +6601,7 @@ func (x *OfferRecordsRequest) String() string {
 func (*OfferRecordsRequest) ProtoMessage() {}
 
 func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[73]
+	mi := &file_pdpb_pd_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6525,7 +6614,7 @@ func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsRequest.ProtoReflect.Descriptor instead.
 func (*OfferRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{73}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *OfferRecordsRequest) GetIdentity() *RegisterRequest {
@@ -6565,7 +6654,7 @@ type OfferRecordsResponse struct {
 
 func (x *OfferRecordsResponse) Reset() {
 	*x = OfferRecordsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[74]
+	mi := &file_pdpb_pd_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6577,7 +6666,7 @@ func (x *OfferRecordsResponse) String() string {
 func (*OfferRecordsResponse) ProtoMessage() {}
 
 func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[74]
+	mi := &file_pdpb_pd_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6590,7 +6679,7 @@ func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsResponse.ProtoReflect.Descriptor instead.
 func (*OfferRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{74}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *OfferRecordsResponse) GetWantsRecords() bool {
@@ -6727,7 +6816,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"timeAheadS\x12B\n" +
 	"\x0eearly_expiries\x18\x87\x01 \x03(\v2\x1a.miruvor.pd.v1.EarlyExpiryR\rearlyExpiries\x124\n" +
 	"\bredating\x18\x88\x01 \x01(\v2\x17.miruvor.pd.v1.RedatingR\bredating\x12C\n" +
-	"\rmajority_sync\x18\x8c\x01 \x01(\x0e2\x1d.miruvor.meta.v1.MajoritySyncR\fmajoritySync\"\xf8\x01\n" +
+	"\rmajority_sync\x18\x8c\x01 \x01(\x0e2\x1d.miruvor.meta.v1.MajoritySyncR\fmajoritySync\"\xbf\x02\n" +
 	"\tTxnReport\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\rR\x04open\x12\x1d\n" +
 	"\n" +
@@ -6739,7 +6828,16 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\awaiting\x18\x06 \x01(\rR\awaiting\x12\x1c\n" +
 	"\tconflicts\x18\a \x01(\x04R\tconflicts\x12\x1d\n" +
 	"\n" +
-	"lock_waits\x18\b \x01(\x04R\tlockWaits\"\xa8\x02\n" +
+	"lock_waits\x18\b \x01(\x04R\tlockWaits\x12\x10\n" +
+	"\x03key\x18\t \x01(\fR\x03key\x123\n" +
+	"\x06freeze\x18\n" +
+	" \x01(\v2\x1b.miruvor.pd.v1.FreezeReportR\x06freeze\"x\n" +
+	"\fFreezeReport\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x15\n" +
+	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\x12\x1f\n" +
+	"\vheld_others\x18\x04 \x01(\bR\n" +
+	"heldOthers\"\xa8\x02\n" +
 	"\vSplitReport\x12\x14\n" +
 	"\x05child\x18\x01 \x01(\x04R\x05child\x12/\n" +
 	"\x05stage\x18\x02 \x01(\x0e2\x19.miruvor.pd.v1.SplitStageR\x05stage\x12\x16\n" +
@@ -7229,7 +7327,7 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),               // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),                 // 1: miruvor.pd.v1.SplitStage
@@ -7250,249 +7348,251 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*RegisterResponse)(nil),        // 16: miruvor.pd.v1.RegisterResponse
 	(*ReplicaReport)(nil),           // 17: miruvor.pd.v1.ReplicaReport
 	(*TxnReport)(nil),               // 18: miruvor.pd.v1.TxnReport
-	(*SplitReport)(nil),             // 19: miruvor.pd.v1.SplitReport
-	(*CopySummary)(nil),             // 20: miruvor.pd.v1.CopySummary
-	(*EndProof)(nil),                // 21: miruvor.pd.v1.EndProof
-	(*FollowerProgress)(nil),        // 22: miruvor.pd.v1.FollowerProgress
-	(*SealReport)(nil),              // 23: miruvor.pd.v1.SealReport
-	(*LogPosition)(nil),             // 24: miruvor.pd.v1.LogPosition
-	(*SnapshotProgress)(nil),        // 25: miruvor.pd.v1.SnapshotProgress
-	(*StoreStats)(nil),              // 26: miruvor.pd.v1.StoreStats
-	(*NamespaceWork)(nil),           // 27: miruvor.pd.v1.NamespaceWork
-	(*ProcessUsage)(nil),            // 28: miruvor.pd.v1.ProcessUsage
-	(*DurabilityReport)(nil),        // 29: miruvor.pd.v1.DurabilityReport
-	(*BrokenLink)(nil),              // 30: miruvor.pd.v1.BrokenLink
-	(*StoreProblem)(nil),            // 31: miruvor.pd.v1.StoreProblem
-	(*StoreReport)(nil),             // 32: miruvor.pd.v1.StoreReport
-	(*Orders)(nil),                  // 33: miruvor.pd.v1.Orders
-	(*Order)(nil),                   // 34: miruvor.pd.v1.Order
-	(*Suspend)(nil),                 // 35: miruvor.pd.v1.Suspend
-	(*Reserve)(nil),                 // 36: miruvor.pd.v1.Reserve
-	(*Form)(nil),                    // 37: miruvor.pd.v1.Form
-	(*Create)(nil),                  // 38: miruvor.pd.v1.Create
-	(*Change)(nil),                  // 39: miruvor.pd.v1.Change
-	(*PeerChange)(nil),              // 40: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),              // 41: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),                // 42: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                   // 43: miruvor.pd.v1.Admit
-	(*Discard)(nil),                 // 44: miruvor.pd.v1.Discard
-	(*MakeRoom)(nil),                // 45: miruvor.pd.v1.MakeRoom
-	(*Seal)(nil),                    // 46: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                  // 47: miruvor.pd.v1.Unseal
-	(*PrepareSplit)(nil),            // 48: miruvor.pd.v1.PrepareSplit
-	(*Mark)(nil),                    // 49: miruvor.pd.v1.Mark
-	(*EndShard)(nil),                // 50: miruvor.pd.v1.EndShard
-	(*CopyParent)(nil),              // 51: miruvor.pd.v1.CopyParent
-	(*RouteVersion)(nil),            // 52: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                   // 53: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),      // 54: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),             // 55: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),            // 56: miruvor.pd.v1.RouterReport
-	(*RouterState)(nil),             // 57: miruvor.pd.v1.RouterState
-	(*Timeouts)(nil),                // 58: miruvor.pd.v1.Timeouts
-	(*LimitRefusals)(nil),           // 59: miruvor.pd.v1.LimitRefusals
-	(*RouterTraffic)(nil),           // 60: miruvor.pd.v1.RouterTraffic
-	(*ObservedMode)(nil),            // 61: miruvor.pd.v1.ObservedMode
-	(*RouterAck)(nil),               // 62: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),    // 63: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),   // 64: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),                 // 65: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),       // 66: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),      // 67: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),             // 68: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),       // 69: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),      // 70: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),             // 71: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),           // 72: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),           // 73: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),     // 74: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),    // 75: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),             // 76: miruvor.pd.v1.LevelStatus
-	(*RecordsCopy)(nil),             // 77: miruvor.pd.v1.RecordsCopy
-	(*OfferRecordsRequest)(nil),     // 78: miruvor.pd.v1.OfferRecordsRequest
-	(*OfferRecordsResponse)(nil),    // 79: miruvor.pd.v1.OfferRecordsResponse
-	nil,                             // 80: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	nil,                             // 81: miruvor.pd.v1.RouterTraffic.LabelsEntry
-	nil,                             // 82: miruvor.pd.v1.RouterTraffic.RatesEntry
-	nil,                             // 83: miruvor.pd.v1.RecordsCopy.RecordsEntry
-	(*ProcessReport)(nil),           // 84: miruvor.pd.v1.ProcessReport
-	(*metapb.Durability)(nil),       // 85: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),            // 86: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),         // 87: miruvor.meta.v1.BootMark
-	(*metapb.DirectorySummary)(nil), // 88: miruvor.meta.v1.DirectorySummary
-	(*metapb.Store)(nil),            // 89: miruvor.meta.v1.Store
-	(*metapb.DurabilityPlan)(nil),   // 90: miruvor.meta.v1.DurabilityPlan
-	(*metapb.Epoch)(nil),            // 91: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 92: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),            // 93: miruvor.meta.v1.Fence
-	(*EarlyExpiry)(nil),             // 94: miruvor.pd.v1.EarlyExpiry
-	(*Redating)(nil),                // 95: miruvor.pd.v1.Redating
-	(metapb.MajoritySync)(0),        // 96: miruvor.meta.v1.MajoritySync
-	(*KeptCopy)(nil),                // 97: miruvor.pd.v1.KeptCopy
-	(metapb.LeaseStage)(0),          // 98: miruvor.meta.v1.LeaseStage
-	(*VerifyReport)(nil),            // 99: miruvor.pd.v1.VerifyReport
-	(*KeptCall)(nil),                // 100: miruvor.pd.v1.KeptCall
-	(*metapb.Shard)(nil),            // 101: miruvor.meta.v1.Shard
-	(*Verify)(nil),                  // 102: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),        // 103: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),            // 104: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),          // 105: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),            // 106: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),           // 107: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),             // 108: miruvor.pd.v1.Authentication
-	(*AnswerKeptCallRequest)(nil),   // 109: miruvor.pd.v1.AnswerKeptCallRequest
-	(*AnswerKeptCallResponse)(nil),  // 110: miruvor.pd.v1.AnswerKeptCallResponse
+	(*FreezeReport)(nil),            // 19: miruvor.pd.v1.FreezeReport
+	(*SplitReport)(nil),             // 20: miruvor.pd.v1.SplitReport
+	(*CopySummary)(nil),             // 21: miruvor.pd.v1.CopySummary
+	(*EndProof)(nil),                // 22: miruvor.pd.v1.EndProof
+	(*FollowerProgress)(nil),        // 23: miruvor.pd.v1.FollowerProgress
+	(*SealReport)(nil),              // 24: miruvor.pd.v1.SealReport
+	(*LogPosition)(nil),             // 25: miruvor.pd.v1.LogPosition
+	(*SnapshotProgress)(nil),        // 26: miruvor.pd.v1.SnapshotProgress
+	(*StoreStats)(nil),              // 27: miruvor.pd.v1.StoreStats
+	(*NamespaceWork)(nil),           // 28: miruvor.pd.v1.NamespaceWork
+	(*ProcessUsage)(nil),            // 29: miruvor.pd.v1.ProcessUsage
+	(*DurabilityReport)(nil),        // 30: miruvor.pd.v1.DurabilityReport
+	(*BrokenLink)(nil),              // 31: miruvor.pd.v1.BrokenLink
+	(*StoreProblem)(nil),            // 32: miruvor.pd.v1.StoreProblem
+	(*StoreReport)(nil),             // 33: miruvor.pd.v1.StoreReport
+	(*Orders)(nil),                  // 34: miruvor.pd.v1.Orders
+	(*Order)(nil),                   // 35: miruvor.pd.v1.Order
+	(*Suspend)(nil),                 // 36: miruvor.pd.v1.Suspend
+	(*Reserve)(nil),                 // 37: miruvor.pd.v1.Reserve
+	(*Form)(nil),                    // 38: miruvor.pd.v1.Form
+	(*Create)(nil),                  // 39: miruvor.pd.v1.Create
+	(*Change)(nil),                  // 40: miruvor.pd.v1.Change
+	(*PeerChange)(nil),              // 41: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),              // 42: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),                // 43: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                   // 44: miruvor.pd.v1.Admit
+	(*Discard)(nil),                 // 45: miruvor.pd.v1.Discard
+	(*MakeRoom)(nil),                // 46: miruvor.pd.v1.MakeRoom
+	(*Seal)(nil),                    // 47: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                  // 48: miruvor.pd.v1.Unseal
+	(*PrepareSplit)(nil),            // 49: miruvor.pd.v1.PrepareSplit
+	(*Mark)(nil),                    // 50: miruvor.pd.v1.Mark
+	(*EndShard)(nil),                // 51: miruvor.pd.v1.EndShard
+	(*CopyParent)(nil),              // 52: miruvor.pd.v1.CopyParent
+	(*RouteVersion)(nil),            // 53: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                   // 54: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),      // 55: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),             // 56: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),            // 57: miruvor.pd.v1.RouterReport
+	(*RouterState)(nil),             // 58: miruvor.pd.v1.RouterState
+	(*Timeouts)(nil),                // 59: miruvor.pd.v1.Timeouts
+	(*LimitRefusals)(nil),           // 60: miruvor.pd.v1.LimitRefusals
+	(*RouterTraffic)(nil),           // 61: miruvor.pd.v1.RouterTraffic
+	(*ObservedMode)(nil),            // 62: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),               // 63: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),    // 64: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),   // 65: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),                 // 66: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),       // 67: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),      // 68: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),             // 69: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),       // 70: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),      // 71: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),             // 72: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),           // 73: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),           // 74: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),     // 75: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),    // 76: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),             // 77: miruvor.pd.v1.LevelStatus
+	(*RecordsCopy)(nil),             // 78: miruvor.pd.v1.RecordsCopy
+	(*OfferRecordsRequest)(nil),     // 79: miruvor.pd.v1.OfferRecordsRequest
+	(*OfferRecordsResponse)(nil),    // 80: miruvor.pd.v1.OfferRecordsResponse
+	nil,                             // 81: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	nil,                             // 82: miruvor.pd.v1.RouterTraffic.LabelsEntry
+	nil,                             // 83: miruvor.pd.v1.RouterTraffic.RatesEntry
+	nil,                             // 84: miruvor.pd.v1.RecordsCopy.RecordsEntry
+	(*ProcessReport)(nil),           // 85: miruvor.pd.v1.ProcessReport
+	(*metapb.Durability)(nil),       // 86: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),            // 87: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),         // 88: miruvor.meta.v1.BootMark
+	(*metapb.DirectorySummary)(nil), // 89: miruvor.meta.v1.DirectorySummary
+	(*metapb.Store)(nil),            // 90: miruvor.meta.v1.Store
+	(*metapb.DurabilityPlan)(nil),   // 91: miruvor.meta.v1.DurabilityPlan
+	(*metapb.Epoch)(nil),            // 92: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 93: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),            // 94: miruvor.meta.v1.Fence
+	(*EarlyExpiry)(nil),             // 95: miruvor.pd.v1.EarlyExpiry
+	(*Redating)(nil),                // 96: miruvor.pd.v1.Redating
+	(metapb.MajoritySync)(0),        // 97: miruvor.meta.v1.MajoritySync
+	(*KeptCopy)(nil),                // 98: miruvor.pd.v1.KeptCopy
+	(metapb.LeaseStage)(0),          // 99: miruvor.meta.v1.LeaseStage
+	(*VerifyReport)(nil),            // 100: miruvor.pd.v1.VerifyReport
+	(*KeptCall)(nil),                // 101: miruvor.pd.v1.KeptCall
+	(*metapb.Shard)(nil),            // 102: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 103: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 104: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 105: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 106: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 107: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 108: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 109: miruvor.pd.v1.Authentication
+	(*AnswerKeptCallRequest)(nil),   // 110: miruvor.pd.v1.AnswerKeptCallRequest
+	(*AnswerKeptCallResponse)(nil),  // 111: miruvor.pd.v1.AnswerKeptCallResponse
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	6,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	65,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	84,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
-	56,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	85,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	86,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	80,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	87,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
-	77,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	88,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
+	66,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	85,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
+	57,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	86,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	87,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	81,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	88,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	78,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	89,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
 	9,   // 10: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	89,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	90,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	90,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	91,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
 	0,   // 13: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	91,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	92,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	25,  // 16: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	25,  // 17: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	93,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	22,  // 19: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	23,  // 20: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	19,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
-	21,  // 22: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
+	92,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	93,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	26,  // 16: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	26,  // 17: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	94,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	23,  // 19: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	24,  // 20: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	20,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
+	22,  // 22: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
 	18,  // 23: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
-	94,  // 24: miruvor.pd.v1.ReplicaReport.early_expiries:type_name -> miruvor.pd.v1.EarlyExpiry
-	95,  // 25: miruvor.pd.v1.ReplicaReport.redating:type_name -> miruvor.pd.v1.Redating
-	96,  // 26: miruvor.pd.v1.ReplicaReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
-	1,   // 27: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	20,  // 28: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	24,  // 29: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
-	96,  // 30: miruvor.pd.v1.SealReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
-	31,  // 31: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	30,  // 32: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	29,  // 33: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	97,  // 34: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
-	28,  // 35: miruvor.pd.v1.StoreStats.process:type_name -> miruvor.pd.v1.ProcessUsage
-	27,  // 36: miruvor.pd.v1.StoreStats.namespaces:type_name -> miruvor.pd.v1.NamespaceWork
-	85,  // 37: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	98,  // 38: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
-	10,  // 39: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	17,  // 40: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	26,  // 41: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	77,  // 42: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	99,  // 43: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	34,  // 44: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	89,  // 45: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	15,  // 46: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	90,  // 47: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	77,  // 48: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	100, // 49: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
-	101, // 50: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	36,  // 51: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	37,  // 52: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	38,  // 53: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	39,  // 54: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	41,  // 55: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	42,  // 56: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	44,  // 57: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	43,  // 58: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	102, // 59: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	46,  // 60: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	47,  // 61: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	48,  // 62: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	49,  // 63: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	50,  // 64: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	51,  // 65: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	35,  // 66: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	45,  // 67: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
-	93,  // 68: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	40,  // 69: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,   // 70: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	93,  // 71: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	103, // 72: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	91,  // 73: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	92,  // 74: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	52,  // 75: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	52,  // 76: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	53,  // 77: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	89,  // 78: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	56,  // 79: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	104, // 80: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	57,  // 81: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	30,  // 82: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	105, // 83: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	61,  // 84: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	60,  // 85: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
-	59,  // 86: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
-	58,  // 87: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
-	3,   // 88: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
-	81,  // 89: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
-	82,  // 90: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
-	9,   // 91: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	90,  // 92: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	56,  // 93: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	65,  // 94: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	76,  // 95: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	65,  // 96: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	65,  // 97: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	106, // 98: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	107, // 99: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	108, // 100: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	68,  // 101: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	89,  // 102: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	26,  // 103: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	71,  // 104: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	101, // 105: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	53,  // 106: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	73,  // 107: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	72,  // 108: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	17,  // 109: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	4,   // 110: miruvor.pd.v1.RecoverShardResponse.obstacle_kind:type_name -> miruvor.pd.v1.RecoveryObstacle
-	65,  // 111: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	83,  // 112: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	10,  // 113: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	77,  // 114: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	17,  // 115: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	5,   // 116: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	10,  // 117: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	11,  // 118: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	13,  // 119: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	32,  // 120: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	54,  // 121: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	56,  // 122: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	78,  // 123: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	109, // 124: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
-	63,  // 125: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	66,  // 126: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	69,  // 127: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	74,  // 128: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	5,   // 129: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	7,   // 130: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	16,  // 131: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	12,  // 132: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	14,  // 133: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	33,  // 134: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	55,  // 135: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	62,  // 136: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	79,  // 137: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	110, // 138: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
-	64,  // 139: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	67,  // 140: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	70,  // 141: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	75,  // 142: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	7,   // 143: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	130, // [130:144] is the sub-list for method output_type
-	116, // [116:130] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	95,  // 24: miruvor.pd.v1.ReplicaReport.early_expiries:type_name -> miruvor.pd.v1.EarlyExpiry
+	96,  // 25: miruvor.pd.v1.ReplicaReport.redating:type_name -> miruvor.pd.v1.Redating
+	97,  // 26: miruvor.pd.v1.ReplicaReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
+	19,  // 27: miruvor.pd.v1.TxnReport.freeze:type_name -> miruvor.pd.v1.FreezeReport
+	1,   // 28: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
+	21,  // 29: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	25,  // 30: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
+	97,  // 31: miruvor.pd.v1.SealReport.majority_sync:type_name -> miruvor.meta.v1.MajoritySync
+	32,  // 32: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	31,  // 33: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	30,  // 34: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
+	98,  // 35: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
+	29,  // 36: miruvor.pd.v1.StoreStats.process:type_name -> miruvor.pd.v1.ProcessUsage
+	28,  // 37: miruvor.pd.v1.StoreStats.namespaces:type_name -> miruvor.pd.v1.NamespaceWork
+	86,  // 38: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	99,  // 39: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
+	10,  // 40: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	17,  // 41: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	27,  // 42: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	78,  // 43: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	100, // 44: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	35,  // 45: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	90,  // 46: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	15,  // 47: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	91,  // 48: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	78,  // 49: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	101, // 50: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
+	102, // 51: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	37,  // 52: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	38,  // 53: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	39,  // 54: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	40,  // 55: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	42,  // 56: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	43,  // 57: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	45,  // 58: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	44,  // 59: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	103, // 60: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	47,  // 61: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	48,  // 62: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	49,  // 63: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	50,  // 64: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	51,  // 65: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	52,  // 66: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	36,  // 67: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	46,  // 68: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
+	94,  // 69: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	41,  // 70: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 71: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	94,  // 72: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	104, // 73: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	92,  // 74: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	93,  // 75: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	53,  // 76: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	53,  // 77: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	54,  // 78: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	90,  // 79: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	57,  // 80: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	105, // 81: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	58,  // 82: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	31,  // 83: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	106, // 84: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	62,  // 85: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	61,  // 86: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
+	60,  // 87: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
+	59,  // 88: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
+	3,   // 89: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
+	82,  // 90: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
+	83,  // 91: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
+	9,   // 92: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	91,  // 93: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	57,  // 94: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	66,  // 95: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	77,  // 96: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	66,  // 97: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	66,  // 98: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	107, // 99: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	108, // 100: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	109, // 101: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	69,  // 102: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	90,  // 103: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	27,  // 104: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	72,  // 105: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	102, // 106: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	54,  // 107: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	74,  // 108: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	73,  // 109: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	17,  // 110: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	4,   // 111: miruvor.pd.v1.RecoverShardResponse.obstacle_kind:type_name -> miruvor.pd.v1.RecoveryObstacle
+	66,  // 112: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	84,  // 113: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	10,  // 114: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	78,  // 115: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	17,  // 116: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	5,   // 117: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	10,  // 118: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	11,  // 119: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	13,  // 120: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	33,  // 121: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	55,  // 122: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	57,  // 123: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	79,  // 124: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	110, // 125: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
+	64,  // 126: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	67,  // 127: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	70,  // 128: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	75,  // 129: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	5,   // 130: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	7,   // 131: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	16,  // 132: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	12,  // 133: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	14,  // 134: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	34,  // 135: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	56,  // 136: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	63,  // 137: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	80,  // 138: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	111, // 139: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
+	65,  // 140: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	68,  // 141: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	71,  // 142: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	76,  // 143: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	7,   // 144: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	131, // [131:145] is the sub-list for method output_type
+	117, // [117:131] is the sub-list for method input_type
+	117, // [117:117] is the sub-list for extension type_name
+	117, // [117:117] is the sub-list for extension extendee
+	0,   // [0:117] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -7506,7 +7606,7 @@ func file_pdpb_pd_proto_init() {
 	file_pdpb_process_proto_init()
 	file_pdpb_time_proto_init()
 	file_pdpb_verify_proto_init()
-	file_pdpb_pd_proto_msgTypes[29].OneofWrappers = []any{
+	file_pdpb_pd_proto_msgTypes[30].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
 		(*Order_Form)(nil),
 		(*Order_Create)(nil),
@@ -7525,15 +7625,15 @@ func file_pdpb_pd_proto_init() {
 		(*Order_Suspend)(nil),
 		(*Order_MakeRoom)(nil),
 	}
-	file_pdpb_pd_proto_msgTypes[39].OneofWrappers = []any{}
-	file_pdpb_pd_proto_msgTypes[63].OneofWrappers = []any{}
+	file_pdpb_pd_proto_msgTypes[40].OneofWrappers = []any{}
+	file_pdpb_pd_proto_msgTypes[64].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   79,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

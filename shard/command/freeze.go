@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"iter"
@@ -10,15 +11,17 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 )
 
-// FreezeStep is what a SetFreeze does. The values are stored, and must match kvpb.FreezeStep.
+// FreezeStep is what a SetFreeze does. The values are stored, and the first three must match kvpb.FreezeStep.
 type FreezeStep uint8
 
 const (
-	// BeginFreeze has no effect while the namespace has another freeze.
+	// BeginFreeze freezes the whole namespace. It has no effect while the namespace has another freeze.
 	BeginFreeze FreezeStep = iota + 1
 	// RenewFreeze has no effect on a freeze that has ended.
 	RenewFreeze
 	EndFreeze
+	// BeginScopedFreeze freezes the [FreezeScope] in Command.Value. It has no effect while that overlaps another freeze.
+	BeginScopedFreeze
 )
 
 // The times of a [Freeze] decide outcomes, so a change needs a new feature level.
@@ -29,28 +32,33 @@ const (
 	MaxFreezeMs = 60_000
 )
 
-// Freeze stops expiry and eviction for one namespace in one shard, while one attempt of a job runs (X59).
+// Freeze stops expiry and eviction for some keys of one namespace in one shard, while one attempt of a job runs (X59).
 //
-// The requests that carry its ID run at the time SinceMs. A record whose time has come since then is *overdue*: it
-// stays, and all other requests that meet it are refused until the freeze ends. So the job is the only one to see it.
+// The requests that carry its ID run at the time SinceMs. A covered record whose time has come since then is *overdue*:
+// it stays, and all other requests that meet it are refused until the freeze ends. So the job is the only one to see it.
 type Freeze struct {
 	// Prefix is that of the namespace. It is empty for the root.
 	Prefix string
 	// ID is zero only in the zero Freeze, which stands for none.
 	ID               uint64
 	SinceMs, UntilMs uint64
+	// Scope is empty if the freeze covers the whole namespace.
+	Scope FreezeScope
 }
 
-// Covers reports whether the key belongs to the frozen namespace.
-func (f Freeze) Covers(key []byte) bool {
+// InNamespace reports whether the key belongs to the freeze's namespace.
+func (f Freeze) InNamespace(key []byte) bool {
 	if f.Prefix == "" {
 		return !keyspace.InNamespace(key)
 	}
 	return Gate{Prefix: f.Prefix}.Covers(key)
 }
 
-// Overlaps reports whether [start, end) may have keys of the frozen namespace. An empty end means no limit.
-func (f Freeze) Overlaps(start, end []byte) bool {
+// Covers reports whether the key is frozen.
+func (f Freeze) Covers(key []byte) bool { return f.InNamespace(key) && f.Scope.covers(key) }
+
+// OverlapsNamespace reports whether [start, end) may have keys of the freeze's namespace. An empty end means no limit.
+func (f Freeze) OverlapsNamespace(start, end []byte) bool {
 	switch {
 	case keyspace.Between(start, end).IsEmpty():
 		return false
@@ -60,37 +68,64 @@ func (f Freeze) Overlaps(start, end []byte) bool {
 	return !slices.ContainsFunc(keyspace.NamespaceRanges(), func(r keyspace.Range) bool { return r.Covers(keyspace.Between(start, end)) })
 }
 
-// Contains reports whether [start, end) can have no other keys than those of the frozen namespace.
+// Contains reports whether [start, end) can have only frozen keys.
 func (f Freeze) Contains(start, end []byte) bool {
 	switch {
 	case keyspace.Between(start, end).IsEmpty():
 		return true
+	case !f.Scope.contains(string(start), string(end)):
+		return false
 	case f.Prefix != "":
 		return Gate{Prefix: f.Prefix}.Contains(start, end)
 	}
 	return !slices.ContainsFunc(keyspace.NamespaceRanges(), keyspace.Between(start, end).Overlaps)
 }
 
-// Freezes is an encoded list with at most one freeze for each namespace. As a string it can be compared, and shared
-// between goroutines.
+// Excludes reports whether the two freezes could cover one key.
+func (f Freeze) Excludes(other Freeze) bool {
+	if f.Prefix != other.Prefix {
+		return false
+	}
+	for start, end := range f.Scope.ranges() {
+		if other.Scope.overlaps(start, end) {
+			return true
+		}
+	}
+	return false
+}
+
+// Freezes is an encoded list of freezes, of which at most one covers each key. As a string it can be compared, and
+// shared between goroutines.
+//
+// A freeze has its ID and two times (each u64), the length of its prefix (u8) and the prefix. If UntilMs has the
+// scopedBit, the length of the scope (u16) and the scope follow.
 type Freezes string
 
-// freezeHeadBytes is the size of the ID and the two times (each u64), and the length of the prefix (u8).
-const freezeHeadBytes = 3*8 + 1
+const (
+	freezeHeadBytes = 3*8 + 1
+	scopedBit       = 1 << 63
+)
 
 // With returns the list with a further freeze.
 func (s Freezes) With(f Freeze) Freezes {
+	if f.Scope != "" {
+		f.UntilMs |= scopedBit
+	}
 	b := []byte(s)
 	for _, v := range []uint64{f.ID, f.SinceMs, f.UntilMs} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
-	return Freezes(append(append(b, byte(min(len(f.Prefix), math.MaxUint8))), f.Prefix...))
+	b = append(append(b, byte(min(len(f.Prefix), math.MaxUint8))), f.Prefix...)
+	if f.Scope != "" {
+		b = appendField(b, string(f.Scope))
+	}
+	return Freezes(b)
 }
 
-// Without returns the list that lacks the freeze of a prefix.
-func (s Freezes) Without(prefix string) (rest Freezes) {
+// Without returns the list that lacks a freeze.
+func (s Freezes) Without(ended Freeze) (rest Freezes) {
 	for f := range s.All() {
-		if f.Prefix != prefix {
+		if f.ID != ended.ID || f.Prefix != ended.Prefix {
 			rest = rest.With(f)
 		}
 	}
@@ -99,17 +134,17 @@ func (s Freezes) Without(prefix string) (rest Freezes) {
 
 // ParseFreezes validates a stored list.
 func ParseFreezes(b []byte) (Freezes, error) {
-	size := 0
+	var valid Freezes
 	for f := range Freezes(b).All() {
-		if _, rest, ok := keyspace.CutNamespace([]byte(f.Prefix)); !ok || len(rest) > 0 || f.ID == 0 {
+		if _, rest, ok := keyspace.CutNamespace([]byte(f.Prefix)); !ok || len(rest) > 0 || f.ID == 0 || (f.Scope != "" && f.Scope.check() != nil) {
 			break
 		}
-		size += freezeHeadBytes + len(f.Prefix)
+		valid = valid.With(f)
 	}
-	if size != len(b) {
-		return "", errors.New("a freeze needs an ID and the prefix of a namespace")
+	if len(valid) != len(b) {
+		return "", errors.New("a freeze needs an ID, the prefix of a namespace and a valid scope")
 	}
-	return Freezes(b), nil
+	return valid, nil
 }
 
 // All yields the freezes without allocating.
@@ -121,10 +156,16 @@ func (s Freezes) All() iter.Seq[Freeze] {
 				return
 			}
 			field := func(i int) uint64 { return binary.LittleEndian.Uint64([]byte(rest[8*i : 8*i+8])) }
-			if !yield(Freeze{Prefix: rest[freezeHeadBytes:end], ID: field(0), SinceMs: field(1), UntilMs: field(2)}) {
+			f, isScoped := Freeze{Prefix: rest[freezeHeadBytes:end], ID: field(0), SinceMs: field(1), UntilMs: field(2) &^ scopedBit}, field(2)&scopedBit != 0
+			rest = rest[end:]
+			if isScoped {
+				var scope string
+				scope, rest, _ = cutField(rest)
+				f.Scope = FreezeScope(scope)
+			}
+			if !yield(f) {
 				return
 			}
-			rest = rest[end:]
 		}
 	}
 }
@@ -157,25 +198,33 @@ func (s Freezes) ByID(id uint64) Freeze {
 	return Freeze{}
 }
 
-// Overlap reports whether a freeze with another ID than "own" overlaps [start, end).
-func (s Freezes) Overlap(start, end []byte, own uint64) bool {
+// Overlapping returns a freeze with another ID than "own" that may cover keys of [start, end), or the zero Freeze.
+func (s Freezes) Overlapping(start, end []byte, own uint64) Freeze {
 	for f := range s.All() {
-		if f.ID != own && f.Overlaps(start, end) {
-			return true
+		if f.ID != own && f.OverlapsNamespace(start, end) && f.Scope.overlaps(string(start), string(end)) {
+			return f
 		}
 	}
-	return false
+	return Freeze{}
+}
+
+// HasFreezeScope reports whether the command is a SetFreeze with a scope in its Value.
+func (c *Command) HasFreezeScope() bool {
+	return c.Kind == SetFreeze && c.Number == int64(BeginScopedFreeze)
 }
 
 func (c *Command) checkSetFreeze() error {
 	switch {
 	case c.ReturnPrevious || c.Condition.Guard != Unguarded || c.Session != (Session{}) || c.WriterEpoch != 0:
 		return errors.New("setting a freeze takes no condition, session or epoch")
-	case c.FreezeID == 0 || c.Number < int64(BeginFreeze) || c.Number > int64(EndFreeze):
+	case c.FreezeID == 0 || c.Number < int64(BeginFreeze) || c.Number > int64(BeginScopedFreeze):
 		return errors.New("setting a freeze needs its ID and a known step")
 	}
 	if _, _, ok := keyspace.CutNamespace(c.Key); !ok {
 		return errors.New("setting a freeze needs a key of a valid namespace")
+	}
+	if c.HasFreezeScope() {
+		return cmp.Or(CheckKey(c.Key), FreezeScope(c.Value).check())
 	}
 	return CheckKey(c.Key)
 }
@@ -184,6 +233,9 @@ func (c *Command) appendFreeze(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, c.FreezeID)
 	if c.Step != nil {
 		b = binary.AppendUvarint(b, c.Step.FrozenMs)
+	}
+	if c.HasFreezeScope() {
+		b = appendBytes(b, c.Value)
 	}
 	return b
 }
@@ -195,5 +247,8 @@ func (d *Decoder) freeze(c *Command) {
 	}
 	if c.Step != nil {
 		c.Step.FrozenMs = d.uvarint()
+	}
+	if c.HasFreezeScope() {
+		c.Value = d.bytes()
 	}
 }

@@ -133,7 +133,7 @@ const (
 	FeedKeepValues
 	// FeedTrimValues deletes the kept values whose numbers are below Command.Number (F25). It has no key.
 	FeedTrimValues
-	// SetFreeze takes the [FreezeStep] in Command.Number for the namespace of Command.Key. Command.FreezeID names the
+	// SetFreeze takes the [FreezeStep] in Command.Number in the namespace of Command.Key. Command.FreezeID names the
 	// freeze (X59).
 	SetFreeze
 	// Etcd runs the encoded command in Command.Value on the etcd whose head is Command.Key. It may change any record of

@@ -35,6 +35,9 @@ func (c *Command) Level() level.Level {
 	if c.IsFlush() {
 		needed = max(needed, level.Flushes)
 	}
+	if c.HasFreezeScope() {
+		needed = max(needed, level.FreezeScopes)
+	}
 	if c.Expiry.IsLease {
 		needed = max(needed, level.Leases)
 	}

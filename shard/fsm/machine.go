@@ -375,8 +375,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
 	}
-	if refused, err := m.meetFreezes(c); refused {
-		return effect.Outcome{Refusal: effect.Frozen}, err
+	if f, err := m.meetFreezes(c); f.ID != 0 || err != nil {
+		return refuseFrozen(f), err
 	}
 	m.pauses.atRecords = c.Kind == command.LargeTxn && len(c.Writes) > command.MaxBatch
 	switch c.Kind {

@@ -123,8 +123,8 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
 	}
-	if refused, err := m.meetFreezes(c); refused {
-		return effect.Outcome{Refusal: effect.Frozen}, err
+	if f, err := m.meetFreezes(c); f.ID != 0 || err != nil {
+		return refuseFrozen(f), err
 	}
 	c.Step.FrozenMs = m.frozen.nowMs
 	if done, err := m.reapFieldsOf(c); !done {
@@ -184,8 +184,8 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 		decided.Lock = l.blocker().Lock()
 		return m.abortUnlessCommitted(c, decided), nil
 	}
-	if refused, err := m.meetFreezes(c); refused {
-		return effect.Outcome{Refusal: effect.Frozen}, err
+	if f, err := m.meetFreezes(c); f.ID != 0 || err != nil {
+		return refuseFrozen(f), err
 	}
 	result, err := m.runAtHome(c)
 	if err != nil {

@@ -111,6 +111,14 @@ func (l *lock) blocker() Blocker {
 // writes that it made here.
 func (p *Part) Released() bool { return p.released.Load() }
 
+// FirstKey returns one of the keys that the transaction locks in this shard, or nil.
+func (p *Part) FirstKey() []byte {
+	if len(p.locks) == 0 {
+		return nil
+	}
+	return []byte(p.locks[0].key)
+}
+
 // Keys is the number of keys that the transaction locks in this shard.
 func (p *Part) Keys() int { return len(p.locks) }
 

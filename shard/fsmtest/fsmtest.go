@@ -133,7 +133,7 @@ func (s *Shard) get(r *kvpb.GetRequest, nowMs uint64) *kvpb.Response {
 	if got := response.GetGet(); got != nil && r.WithHead {
 		state := s.machine.State()
 		got.Level, got.NowMs = uint32(state.Level), state.Time
-		if f := state.Freezes.Of(r.Key); f.ID != 0 && f.ID == s.freezeID {
+		if f := state.Freezes.ByID(s.freezeID); f.ID != 0 && f.InNamespace(r.Key) {
 			got.NowMs = f.SinceMs
 		}
 	}

@@ -102,8 +102,8 @@ func (s *Store) scanPage(call *kvpb.Request) *kvpb.Response {
 		s.shard.Apply(command.Command{Kind: command.Tick}, s.nowMs()) // The freeze may have lapsed.
 	}
 	freezes := s.shard.machine.State().Freezes
-	if freezes.Overlap(r.Start, r.End, call.FreezeId) { // A real store refuses only a page with an overdue record.
-		return kvpb.ErrorResponse(write.FrozenError(s.shard.id))
+	if freezes.Overlapping(r.Start, r.End, call.FreezeId).ID != 0 { // A real store refuses only a page with an overdue record.
+		return kvpb.ErrorResponse(write.FrozenError(0, s.shard.id))
 	}
 	if r.Etcd != nil {
 		pages := fsm.EtcdPages{View: s.shard.view, Limit: int(r.Limit), MaxBytes: int(r.MaxBytes), IsLate: func() bool { return false }}

@@ -7,26 +7,38 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// FrozenError refuses a read that has met the freeze of another request (X59).
-func FrozenError(shard ident.ShardID) *kvpb.ErrorDetail { return refused(effect.Frozen, shard) }
+// FrozenError refuses a request that has met the freeze with the given ID (X59).
+func FrozenError(id uint64, shard ident.ShardID) *kvpb.ErrorDetail {
+	d := refused(effect.Frozen, shard)
+	d.FreezeId = id
+	return d
+}
+
+func freezeCommand(r *kvpb.SetFreezeRequest) command.Command {
+	c := command.Command{Kind: command.SetFreeze, Key: r.GetKey(), Number: int64(r.GetStep())}
+	if r.GetStep() == kvpb.FreezeStep_FREEZE_STEP_BEGIN && len(r.Scope) > 0 {
+		c.Number, c.Value = int64(command.BeginScopedFreeze), r.Scope
+	}
+	return c
+}
 
 // FrozenTime returns the time at which a read sees the keys if that is the time of its own freeze, and otherwise zero.
 //
-// A scan may reach into other namespaces, as that of KEYS in the root does. The job drops those keys or reads them again.
+// A scan may reach keys that are not frozen, as that of KEYS in the root does. The job drops those, or its commit compares them.
 func FrozenTime(r *kvpb.Request, freezes command.Freezes) uint64 {
 	f := freezes.ByID(r.FreezeId)
 	inside := false
 	switch call := r.Call.(type) {
 	case *kvpb.Request_Get:
-		inside = f.Covers(call.Get.GetKey())
+		inside = f.InNamespace(call.Get.GetKey())
 	case *kvpb.Request_FetchNodes:
-		inside = f.Covers(call.FetchNodes.GetKey())
+		inside = f.InNamespace(call.FetchNodes.GetKey())
 	case *kvpb.Request_ScanPage:
-		inside = f.Overlaps(call.ScanPage.GetStart(), call.ScanPage.GetEnd())
+		inside = f.OverlapsNamespace(call.ScanPage.GetStart(), call.ScanPage.GetEnd())
 	case *kvpb.Request_Fetch:
 		inside = true
 		for _, key := range call.Fetch.GetKeys() {
-			inside = inside && f.Covers(key)
+			inside = inside && f.InNamespace(key)
 		}
 	}
 	if !inside {

@@ -1,6 +1,7 @@
 package write
 
 import (
+	"encoding/binary"
 	"fmt"
 	"strings"
 
@@ -21,6 +22,8 @@ func Response(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvp
 		return kvpb.ErrorResponse(LockedError(out.Step.Lock, out.Time, shard))
 	case out.Refusal == effect.Gated:
 		return kvpb.ErrorResponse(GateError(command.Gates(out.Reply).First(), shard))
+	case out.Refusal == effect.Frozen && len(out.Reply) == 8:
+		return kvpb.ErrorResponse(FrozenError(binary.LittleEndian.Uint64([]byte(out.Reply)), shard))
 	case out.Refusal != 0:
 		return kvpb.ErrorResponse(refused(out.Refusal, shard))
 	case c.Kind == command.SetMode:
@@ -182,7 +185,7 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 	case effect.Gated:
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "the key's namespace is being spread or restored: retry")
 	case effect.Frozen:
-		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "a Redis script holds back the expiry of keys in this namespace until it ends: retry, or shorten the script")
+		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "a Redis script holds back the expiry of the keys that it has read until it ends: retry, or shorten the script")
 	case effect.NotRecalled:
 		return invalid("the write asks for the outcome of an earlier attempt, and there was none")
 	case effect.Unsupported:

@@ -207,7 +207,7 @@ func finishMessage(out *effect.Outcome) *kvpb.TxnFinishResponse {
 }
 
 func lockMessage(l *effect.Lock, nowMs uint64) *kvpb.TxnLock {
-	return &kvpb.TxnLock{Attempt: AttemptMessage(l.Attempt), AgeMs: command.AgeMs(l.PreparedMs, nowMs), Hash: uint32(l.Hash)}
+	return &kvpb.TxnLock{Attempt: AttemptMessage(l.Attempt), AgeMs: command.AgeMs(l.PreparedMs, nowMs), Hash: uint32(l.Hash), Key: l.Key}
 }
 
 // LockedError returns the error for a request that is blocked by a transaction's lock. The error's field Lock lets a

@@ -82,7 +82,7 @@ func commandOfCall(r *kvpb.Request) (c command.Command, ok bool) {
 	case *kvpb.Request_SetGate:
 		return gateCommand(call.SetGate), true
 	case *kvpb.Request_SetFreeze:
-		return command.Command{Kind: command.SetFreeze, Key: call.SetFreeze.GetKey(), Number: int64(call.SetFreeze.GetStep())}, true
+		return freezeCommand(call.SetFreeze), true
 	case *kvpb.Request_SetMode:
 		return modeCommand(call.SetMode), true
 	case *kvpb.Request_DeletePage:

@@ -67,7 +67,7 @@ func takeRanges(keys ranges, term, beganMs uint64) TakeFunc {
 	return func(e engine.Engine, m *fsm.Machine) (*Pin, error) {
 		state := m.State()
 		isLocked := func(r *kvpb.SnapshotRange) bool {
-			return len(m.Txns().BlockingRange(r.Start, r.End, state.Time, nil)) > 0 || state.Freezes.Overlap(r.Start, r.End, 0)
+			return len(m.Txns().BlockingRange(r.Start, r.End, state.Time, nil)) > 0 || state.Freezes.Overlapping(r.Start, r.End, 0).ID != 0
 		}
 		switch {
 		case m.Stopped() != nil:

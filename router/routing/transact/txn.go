@@ -59,6 +59,8 @@ type Options struct {
 	CostlyFor string
 	// FreezeID, unless zero, names the freeze at whose time the shards run the requests (X59).
 	FreezeID uint64
+	// ReportsWaits puts the longest wait into the response, which must then not reach a client.
+	ReportsWaits bool
 }
 
 // CostlyWork is the amount of work at which a write counts as expensive and is throttled. Stores report the work of

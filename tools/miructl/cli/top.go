@@ -124,17 +124,18 @@ type slowRequestView struct {
 	Router string    `json:"router"`
 	Call   string    `json:"call"`
 	keyNameView
-	User     string `json:"user,omitempty"`
-	Token    string `json:"token_name,omitempty"`
-	Client   string `json:"client_addr,omitempty"`
-	Shard    uint64 `json:"shard,omitempty"`
-	Store    uint64 `json:"store,omitempty"`
-	Outcome  string `json:"outcome"`
-	Attempts uint32 `json:"attempts"`
-	TookUs   int64  `json:"took_us"`
-	RouterUs int64  `json:"router_us"`
-	WireUs   int64  `json:"wire_us"`
-	StoreUs  int64  `json:"store_us"`
+	User     string    `json:"user,omitempty"`
+	Token    string    `json:"token_name,omitempty"`
+	Client   string    `json:"client_addr,omitempty"`
+	Shard    uint64    `json:"shard,omitempty"`
+	Store    uint64    `json:"store,omitempty"`
+	Outcome  string    `json:"outcome"`
+	Attempts uint32    `json:"attempts"`
+	TookUs   int64     `json:"took_us"`
+	RouterUs int64     `json:"router_us"`
+	WireUs   int64     `json:"wire_us"`
+	StoreUs  int64     `json:"store_us"`
+	Waited   *waitView `json:"waited,omitempty"`
 }
 
 func viewTop(r *loadpb.GetLoadResponse) topView {
@@ -154,7 +155,7 @@ func viewTop(r *loadpb.GetLoadResponse) topView {
 			return slowRequestView{
 				At: time.UnixMilli(s.AtMs).UTC(), Router: s.Router, Call: s.Call, keyNameView: viewKeyName(s.Key), User: s.User, Client: s.ClientAddr,
 				Token: s.TokenName, Shard: s.Shard, Store: s.Store, Outcome: s.Outcome, Attempts: s.Attempts,
-				TookUs: s.TookUs, RouterUs: s.RouterUs, WireUs: s.WireUs, StoreUs: s.StoreUs,
+				TookUs: s.TookUs, RouterUs: s.RouterUs, WireUs: s.WireUs, StoreUs: s.StoreUs, Waited: viewWait(s.Waited),
 			}
 		}),
 	}
@@ -250,7 +251,7 @@ func (v topView) show(out io.Writer) {
 	section(table.Row{"connection", "protocol", "user", "work/s", "reads/s", "writes/s", "bytes/s", "router"}, viewEach(v.Clients, func(c clientLoadView) table.Row {
 		return append(c.after(c.text(), c.Protocol, loginText(c.User, c.TokenName)), c.Router)
 	}))
-	section(table.Row{"slow at (UTC)", "call", "key", "user", "shard", "outcome", "took", "in router", "on wire", "in store"},
+	section(table.Row{"slow at (UTC)", "call", "key", "user", "shard", "outcome", "took", "in router", "on wire", "in store", "attempts", "waited longest for"},
 		viewEach(v.Slow, slowRequestView.row))
 	if separator == "" {
 		fmt.Fprintln(out, "no recent requests")
@@ -335,5 +336,6 @@ func (s slowRequestView) row() table.Row {
 	ms := func(us int64) string { return fmt.Sprint(us/1000, " ms") }
 	return table.Row{
 		s.At.Format(time.DateTime), s.Call, s.text(), loginText(s.User, s.Token), s.Shard, s.Outcome, ms(s.TookUs), ms(s.RouterUs), ms(s.WireUs), ms(s.StoreUs),
+		s.Attempts, s.Waited.text(),
 	}
 }

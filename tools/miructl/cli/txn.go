@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
 func newTransactions(e *env) *cobra.Command {
@@ -22,6 +24,7 @@ requests have recently met such locks. The figures are from the leaders' last
 reports, and the rates are averages over about ten seconds.
 
 A conflict makes a transaction start again. A lock wait delays another request.
+The key is where the last of those happened, or one of a transaction that is old.
 "miructl top" shows the busiest keys, and "miructl kv txn" runs a transaction.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -30,6 +33,9 @@ A conflict makes a transaction start again. A lock wait delays another request.
 					return e.Explain(err)
 				}
 				view := transactionsView(adminview.TransactionsOf(answer))
+				for i, s := range view.Shards {
+					view.Shards[i].Key = kvtext.Escape([]byte(s.Key))
+				}
 				return e.show(cmd, view, view.show)
 			})
 		},
@@ -43,7 +49,7 @@ func (v transactionsView) show(out io.Writer) {
 	if len(v.Shards) == 0 {
 		fmt.Fprintln(out, "no open transactions, and no recent conflicts")
 	} else {
-		grid(out, table.Row{"shard", "leader", "open", "oldest", "decided by", "waiting", "conflicts/s", "lock waits/s"},
+		grid(out, table.Row{"shard", "leader", "open", "oldest", "decided by", "waiting", "conflicts/s", "lock waits/s", "key"},
 			viewEach(v.Shards, transactionsRow), "shard", "open", "oldest", "waiting", "conflicts/s", "lock waits/s")
 	}
 	for _, s := range v.Shards {
@@ -65,5 +71,5 @@ func transactionsRow(s adminview.ShardTransactions) table.Row {
 		}
 		oldest, home = age.String(), fmt.Sprint("shard ", s.DecidedBy)
 	}
-	return table.Row{s.Shard, fmt.Sprint("store ", s.LeaderStore), s.Open, oldest, home, s.Waiting, fineRate(s.Conflicts), fineRate(s.LockWaits)}
+	return table.Row{s.Shard, fmt.Sprint("store ", s.LeaderStore), s.Open, oldest, home, s.Waiting, fineRate(s.Conflicts), fineRate(s.LockWaits), cmp.Or(s.Key, "-")}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -22,6 +23,9 @@ type Activity struct {
 	// any.
 	Refusal     error
 	RefusedCall *Command
+	// Attempts and Waited explain a job that was slow. Waited may be nil.
+	Attempts int
+	Waited   *kvpb.Wait
 
 	// Lines holds the job's commands, formatted for MONITOR. It is empty unless a client is running MONITOR.
 	Lines []MonitorLine

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -115,6 +117,7 @@ func (s *Session) newJob(keys [][]byte, steps []Step, body func(*Job) error, com
 	j.submission.Writes = slices.ContainsFunc(steps, func(step Step) bool { return step.script != nil && step.script.script.usuallyWrites() })
 	if slices.ContainsFunc(steps, func(step Step) bool { return step.script != nil }) {
 		j.submission.DryRunner = j
+		j.submission.Reads = !slices.ContainsFunc(steps, func(step Step) bool { return step.script != nil && step.script.script.writingRuns.Load() > 0 })
 	}
 	if len(steps) == 1 && steps[0].script != nil {
 		j.submission.Call = steps[0].script
@@ -195,6 +198,7 @@ func (j *Job) begin(ctx context.Context, tx *optimistic.Tx) {
 func (j *Job) reply(w *wire.Writer, committed commands.Reply) {
 	defer j.release()
 	j.activity.Refusal = j.limits.refusal
+	j.activity.Attempts, j.activity.Waited = j.submission.Attempts, j.submission.Waits.Longest()
 	j.session.conn.Report(&j.activity, j.discarded())
 	j.audit()
 	if caller := j.Caller(); caller.Metered() {
@@ -206,8 +210,25 @@ func (j *Job) reply(w *wire.Writer, committed commands.Reply) {
 	case errors.As(j.err, new(script.Error)):
 		w.Refuse(j.err)
 	default:
-		w.Refuse(commands.ReplyError(j.err))
+		w.Refuse(commands.ReplyError(j.withContestedKey()))
 	}
+}
+
+// withContestedKey returns the job's error, with the key that has kept it from committing if the caller may read that.
+func (j *Job) withContestedKey() error {
+	d := kvpb.DetailOf(j.err)
+	if d.GetReason() != kvpb.Reason_REASON_BUSY || d.Limit != "" {
+		return j.err
+	}
+	d = proto.CloneOf(d)
+	if key := j.Caller().NameKey(j.submission.ChangedKey); key != "" {
+		d.Message = "key " + key + " kept changing: " + d.Message
+	} else if key := j.Caller().NameKey(j.submission.Waits.LockedKey()); key != "" {
+		d.Message = "key " + key + " was locked: " + d.Message
+	} else {
+		return j.err
+	}
+	return kvpb.Error(d)
 }
 
 // Err returns the error with which the job has ended, or nil if it has committed.

@@ -1,6 +1,9 @@
 package optimistic
 
-import "time"
+import (
+	"bytes"
+	"time"
+)
 
 // A round backs off if it keeps conflicting although it holds a claim (X32). Claimed keys can still change: a flush
 // may remove them, or a router may have missed the claim. More attempts would only block the round's queue and the writers
@@ -50,7 +53,7 @@ func (c *contention) compareReads(tx *Tx) {
 // marked as a cause of conflicts.
 func (c *contention) noteRead(j *Job, key []byte) {
 	if c.keys[string(key)] {
-		c.jobs[j] = true
+		c.jobs[j], j.ChangedKey = true, bytes.Clone(key)
 	}
 }
 

@@ -2,10 +2,13 @@ package optimistic
 
 import (
 	"bytes"
+	"iter"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -19,6 +22,8 @@ type ownClaim struct {
 	// first is the partition hash that is listed first whenever the claim is sent to the routers. The message that
 	// ends the claim names only this one.
 	first partition.Hash
+	// awaited has the hashes of a round that only reads. It waits for earlier claims on them, but claims none.
+	awaited []partition.Hash
 	// keys holds the fingerprints of the claimed keys. It is nil until a conflict makes the round claim keys.
 	keys map[Fingerprint]bool
 	// A goroutine keeps the claim alive by announcing it repeatedly. stopRefreshing stops that goroutine, and waits
@@ -58,33 +63,71 @@ func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Jo
 //
 // wasIncomplete is true if the claim already covered some keys, and has now grown. An unclaimed key may then have
 // caused the conflict, so the caller allows more attempts.
-func (c *ownClaim) addKeys(tx *Tx) (wasIncomplete bool) {
+func (c *ownClaim) addKeys(tx *Tx, mayClaim func(scope, key []byte) bool) (wasIncomplete bool) {
 	if c.keys == nil {
 		c.keys = map[Fingerprint]bool{}
 	}
 	before := len(c.keys)
-	for _, key := range tx.readsOutside(c.keys) {
-		if tx.wide || len(c.keys) < maxClaimKeys {
+	add := func(key Fingerprint) {
+		if len(c.keys) < maxClaimKeys {
 			c.keys[key] = true
+		}
+	}
+	allScopes := true
+	for scope, key := range tx.scopes() {
+		if mayClaim(scope, key) {
+			c.keys[fingerprint(scope)] = true
+		} else {
+			allScopes = false
+		}
+	}
+	if !tx.wide || !allScopes {
+		for _, key := range tx.readsOutside(c.keys) {
+			add(key)
+		}
+	}
+	if !allScopes {
+		for key := range tx.foundRecords() {
+			add(fingerprint(key))
 		}
 	}
 	return before > 0 && len(c.keys) > before
 }
 
-// readsOutside returns what the round must add to its claim: the fingerprints of the keys that it has read but not
-// claimed.
-//
-// A job with very many keys (tx.wide) must claim a whole scope, because its commit checks whole key ranges. The result
-// is then the scope's fingerprint, or empty if the scope is already claimed. Each listed range needs a scope too.
+// mayClaim reports whether the round may claim a scope of a key. One that only reads holds back no key beyond the
+// permissions of its users. It claims single keys instead, and so may still conflict with new ones.
+func (r *round) mayClaim(scope, key []byte) bool {
+	if r.wrote {
+		return true
+	}
+	database, _, _ := keyspace.Parse(key)
+	ranges := database.Ranges()
+	if bytes.HasSuffix(scope, []byte(":")) { // The keys of a tag lie anywhere.
+		ranges = keyspace.WithPrefix(scope).Within(ranges)
+	}
+	return !slices.ContainsFunc(r.jobs, func(j *Job) bool {
+		return slices.ContainsFunc(ranges, func(keys keyspace.Range) bool { return !rightsOf(j).RangeAround(keys.Start).Covers(keys) })
+	})
+}
+
+// scopes yields the scopes that the attempt needs, each with one of its keys. A job with very many keys (tx.wide) needs
+// one, because its commit checks whole key ranges. So does each listed range.
+func (tx *Tx) scopes() iter.Seq2[[]byte, []byte] {
+	return func(yield func(scope, key []byte) bool) {
+		for _, r := range tx.listed.sorted {
+			if !yield(r.scope(), r.Start) {
+				return
+			}
+		}
+		if tx.wide {
+			yield(tx.scope())
+		}
+	}
+}
+
+// readsOutside returns the fingerprints of the keys that the attempt has read but not claimed.
 func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint) {
 	isClaimed := func(f Fingerprint) bool { return claimed[f] }
-	for _, r := range tx.listed.sorted {
-		missing = append(missing, fingerprint(r.scope()))
-	}
-	if tx.wide {
-		return slices.DeleteFunc(append(missing, fingerprint(tx.scope())), isClaimed)
-	}
-	missing = slices.DeleteFunc(missing, isClaimed)
 	for _, e := range tx.entries {
 		if !e.blind && !slices.ContainsFunc(fingerprintsOver(e.key), isClaimed) {
 			missing = append(missing, fingerprint(e.key))
@@ -93,8 +136,8 @@ func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint)
 	return missing
 }
 
-// scope returns the narrowest scope that includes all keys and ranges of the attempt.
-func (tx *Tx) scope() []byte {
+// scope returns the narrowest scope that includes all keys and ranges of the attempt, and one of those keys.
+func (tx *Tx) scope() (narrowest, key []byte) {
 	keys := slices.Collect(tx.pages.loaded.UsedBounds())
 	for _, e := range tx.entries {
 		keys = append(keys, e.key)
@@ -104,23 +147,35 @@ func (tx *Tx) scope() []byte {
 			return !slices.ContainsFunc(scopesOf(key), func(other []byte) bool { return bytes.Equal(other, scope) })
 		}
 		if !slices.ContainsFunc(keys, lacks) {
-			return scope
+			return scope, keys[0]
 		}
 	}
-	return nil // the root, although the keys of one job never lie in several namespaces
+	return nil, keys[0] // the root, although the keys of one job never lie in several namespaces
 }
 
 // renew starts or extends the round's claim after a conflict (X18). The claim covers the jobs' partition hashes, and
-// the hash on which the conflict occurred ("contested").
+// the hash on which the conflict occurred ("contested"). A round that has not written claims only keys, because
+// a hash stands for other keys too, or for a whole namespace. Its claim has a random hash, since routers expect one.
 //
 // The claim's duration is based on attemptTime, the length of the round's longest attempt so far. The next attempt
 // could take longer and outlast the claim. So a goroutine keeps extending the claim until the round ends.
-func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration) {
+func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration, writes bool) {
+	if !writes && c.stopRefreshing == nil {
+		c.end() // The round may have claimed its hashes before it read.
+		c.begin(partition.Hash(rand.Uint32()))
+	}
 	if c.id == "" {
 		c.begin(contested)
 	}
-	c.add(jobs)
-	c.hashes[contested] = true
+	if writes {
+		c.add(jobs)
+		c.hashes[contested] = true
+	} else {
+		c.awaited = append(c.awaited[:0], contested)
+		for _, j := range jobs {
+			c.awaited = append(c.awaited, j.hashes...)
+		}
+	}
 	if c.stopRefreshing != nil {
 		c.stopRefreshing()
 	}
@@ -177,7 +232,7 @@ func (c *ownClaim) announce(extra time.Duration) Claim {
 // awaitAll waits for the claims that are ahead of this one: those that have a lower ID and cover one of the same
 // partition hashes. It returns when they have ended, or at the deadline.
 func (c *ownClaim) awaitAll(deadline time.Time) {
-	awaitAll(c.runner.claims.earlierThan(c.id, slices.Collect(maps.Keys(c.hashes))...), deadline)
+	awaitAll(c.runner.claims.earlierThan(c.id, slices.AppendSeq(slices.Clone(c.awaited), maps.Keys(c.hashes))...), deadline)
 }
 
 // end tells all routers that the claim is over, if the round has announced one.

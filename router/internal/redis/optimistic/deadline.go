@@ -87,7 +87,7 @@ func (tx *Tx) late() bool { return !time.Now().Before(tx.lastStart) }
 // options returns the options for each request of the attempt. A request ends by the deadline, and fails at once if its
 // shard has no leader.
 func (tx *Tx) options() transact.Options {
-	return transact.Options{Until: tx.deadline, FailFast: true, FreezeID: tx.freezeID}
+	return transact.Options{Until: tx.deadline, FailFast: true, FreezeID: tx.freezeID, ReportsWaits: true}
 }
 
 // dropOverdue fails the jobs that are out of time, and removes them from the round. It also drops a job whose client

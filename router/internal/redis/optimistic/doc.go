@@ -16,7 +16,7 @@
 //	attempt   one pass of a round: read, run each job, commit
 //	conflict  the end of an attempt without an effect, usually because a key has changed
 //	claim     a round's request that other writers wait until it has committed
-//	freeze    an attempt's request that the shards stop expiry and eviction in its namespace
+//	freeze    an attempt's request that the shards stop expiry and eviction of the keys that it has read
 //	op        an operation on a collection, such as a push to a list
 //
 // Start reading at the types Runner, Job, round and Tx. The Runner owns the queues. Each queue with jobs has a
@@ -47,7 +47,8 @@
 //	from which moment a TTL counts                  clock.go
 //	when a job may use the router's clock           clock_check.go
 //	what a round does after repeated conflicts      claims*.go, backoff.go
-//	when expiry and eviction wait for a round       freeze.go
+//	when expiry and eviction wait for a round       freeze*.go
+//	how a round that only reads avoids both         snapshot.go
 //	deadlines, and shards without a leader          deadline.go, parked.go
 //	jobs with too many keys or bytes                size.go, wide.go, large*.go
 //	what a spreading would make too large           spreading.go

@@ -237,6 +237,7 @@ func (tx *Tx) sendReads(f *fetch) {
 func (tx *Tx) completeRead(f *fetch, result fetched) error {
 	f.inFlight--
 	result.job.chargeRead(result.response)
+	result.job.Waits.Add(result.response.GetWaited())
 	if d := result.response.GetError(); d != nil {
 		if tx.failed == nil {
 			tx.failed = map[partition.Hash]*kvpb.ErrorDetail{}

@@ -3,16 +3,17 @@ package optimistic
 import (
 	"cmp"
 	"iter"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/net/backoff"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -21,46 +22,74 @@ import (
 //
 // After such a conflict, each further attempt has these steps:
 //
-//  1. It freezes its namespace in the shards whose keys it may lose. Each shard notes its time.
+//  1. It freezes the keys that the round has read, in the shards whose keys it may lose. Each shard notes its time.
 //  2. Its reads and its commit carry the freeze's ID, and the shards run them at that time. Other requests wait if they
-//     meet a key whose time has come since.
+//     meet a frozen key whose time has come since.
 //  3. It ends the freeze, so that those requests go on before the next attempt.
 //
 // Only progress depends on this type. A shard that lacks the freeze, or has lost it, compares by its present time.
 type ownFreeze struct {
 	runner *Runner
-	// keys has one key for each shard to freeze. It is empty until the round needs a freeze.
-	keys map[ident.ShardID][]byte
+	// shards has the plan for each shard to freeze. It is empty until the round needs a freeze.
+	shards map[ident.ShardID]*shardFreeze
 	// expired says that a key of the last failed attempt has expired during it.
 	expired bool
 	// end is nil unless the current attempt has begun a freeze. It does not block.
 	end func()
 }
 
-func (f *ownFreeze) isNeeded() bool { return len(f.keys) > 0 }
+// shardFreeze is what a round freezes in one shard.
+type shardFreeze struct {
+	// key leads to the shard and the namespace.
+	key    []byte
+	ranges []keyspace.Range
+}
 
-// planFreeze follows a conflict, and reports whether the next attempt will freeze further shards.
+func (f *ownFreeze) isNeeded() bool { return len(f.shards) > 0 }
+
+// planFreeze follows a conflict, and reports whether the next attempt will freeze further keys.
 //
-// A job of few keys first tries without, because it seldom loses a key again, and a freeze delays other clients.
+// A job of few keys first tries without, because it seldom loses a key again, and a freeze delays other clients. A round
+// that only reads also freezes if it claims keys for long, because the shards then hold it to its user's share (X64).
 func (r *round) planFreeze(tx *Tx, conflicts int) (grown bool) {
 	f := &r.freeze
 	f.expired = tx.hasExpiredRead()
-	evictable := r.isEvictable()
-	isExposed := len(tx.reads)+tx.listed.keys >= freezeAtOnceKeys || tx.wide || r.isSlow() || conflicts > claimAfter
-	if len(f.keys) == 0 && (!isExposed || (!f.expired && !evictable)) {
+	allKeys := r.isEvictable() || (!r.wrote && r.attemptTime >= longReadClaim && (r.isSlow() || conflicts >= claimAfter))
+	isExposed := tx.hasManyReads() || r.isSlow() || conflicts > claimAfter || (allKeys && !r.isEvictable())
+	if !f.isNeeded() && (!isExposed || (!f.expired && !allKeys)) {
 		return false
 	}
-	if f.keys == nil {
-		f.keys = map[ident.ShardID][]byte{}
+	// A freeze has one user, whose share it uses and whose permissions bound it.
+	if user := r.jobs[0].User; slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.User != user }) {
+		r.postponeAllBut(func(j *Job) bool { return j.User == user })
 	}
-	before := len(f.keys)
+	if f.shards == nil {
+		f.shards = map[ident.ShardID]*shardFreeze{}
+	}
+	shardOf, rights := f.runner.config.ShardOf, rightsOf(r.jobs[0])
 	for key, expiryMs := range tx.foundRecords() {
-		if evictable || expiryMs != 0 {
-			f.keys[f.runner.config.ShardOf(key)] = key
+		if (allKeys || expiryMs != 0) && f.shards[shardOf(key)] == nil {
+			f.shards[shardOf(key)] = &shardFreeze{key: key}
 		}
 	}
-	return len(f.keys) > before
+	read := map[ident.ShardID][]keyspace.Range{}
+	for key := range tx.reads {
+		shard := shardOf([]byte(key))
+		read[shard] = append(read[shard], keyspace.Between([]byte(key), []byte(key+"\x00")))
+	}
+	scanned := tx.scannedRanges(rights)
+	for shard, plan := range f.shards {
+		before := plan.ranges
+		plan.ranges = fitRanges(slices.Concat(before, read[shard], scanned), rights)
+		grown = grown || !slices.EqualFunc(before, plan.ranges, keyspace.Range.Covers)
+		if len(plan.ranges) == 0 {
+			delete(f.shards, shard)
+		}
+	}
+	return grown
 }
+
+func (tx *Tx) hasManyReads() bool { return len(tx.reads)+tx.listed.keys >= freezeAtOnceKeys || tx.wide }
 
 func (r *round) isEvictable() bool {
 	return slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.Evictable })
@@ -109,30 +138,56 @@ func (tx *Tx) hasExpiredRead() bool {
 }
 
 // beginFreeze freezes all shards of the plan or none. It holds none while it waits for the freeze of another round, so
-// two rounds cannot block each other's reads. After a failure the attempt runs without a freeze.
-func (r *round) beginFreeze(tx *Tx) {
+// two rounds cannot block each other's reads. After a failure the attempt runs without a freeze, unless the result says
+// how long the round's user must wait for its share.
+func (r *round) beginFreeze(tx *Tx) (shareWait time.Duration) {
 	f, began, until := &r.freeze, time.Now(), r.waitUntil()
-	keys := slices.Collect(maps.Values(f.keys))
+	var begins, later []*kvpb.SetFreezeRequest
+	for _, plan := range f.shards {
+		scope := command.NewFreezeScope(r.jobs[0].User, plan.ranges)
+		begins = append(begins, &kvpb.SetFreezeRequest{Key: plan.key, Scope: []byte(scope)})
+		later = append(later, &kvpb.SetFreezeRequest{Key: plan.key, ClaimsKeys: !r.wrote})
+	}
 	for tries := 0; ; tries++ {
 		id := rand.Uint64() | 1
-		inForce, d := f.runner.awaitFreeze(id, keys, until)
-		if inForce {
+		got := f.runner.awaitFreeze(id, begins, until)
+		if got.inForce {
 			f.runner.Freezes.Add(1)
-			tx.freezeID, f.end = id, f.runner.keepFreeze(id, keys)
+			tx.freezeID, f.end = id, f.runner.keepFreeze(id, later)
 			break
 		}
-		f.runner.setFreeze(id, keys, kvpb.FreezeStep_FREEZE_STEP_END, time.Now().Add(freezeLease), func(*kvpb.Response) {})
+		f.runner.setFreeze(id, later, kvpb.FreezeStep_FREEZE_STEP_END, time.Now().Add(freezeLease), func(*kvpb.Response) {})
 		pause := backoff.Delay(firstFreezePause, maxFreezePause, tries, rand.Uint64())
-		if d != nil || time.Until(until) < pause {
+		shareWait = got.shareWait
+		if got.failed || time.Until(until) < pause {
 			break
 		}
 		time.Sleep(pause) // No signal says when the other freeze ends.
+		r.noteWait(kvpb.Wait_CAUSE_FREEZE, pause)
 	}
 	r.refund(time.Since(began))
 	tx.clock = newClock()
+	return shareWait
 }
 
-// endFreeze lets the namespace's keys expire again.
+// awaitShare ends a round whose user may not freeze yet. Its jobs wait outside the queue, and claim nothing meanwhile.
+func (r *round) awaitShare(wait time.Duration) {
+	for _, j := range r.jobs {
+		j.Deadline = j.Deadline.Add(min(wait, j.latestDeadline().Sub(j.Deadline)))
+		switch {
+		case time.Until(j.parkedUntil()) < wait+r.attemptTime:
+			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this user's scripts have held back other clients for more than their share of time; "+
+				"nothing was written: try again in %v, or shorten the scripts", wait.Round(time.Second))
+			r.runner.finishQueued(j, kvpb.Error(d))
+		case !r.parkBehindEarlierJob(j):
+			j.Waits.Add(kvpb.WaitFor(kvpb.Wait_CAUSE_FREEZE_SHARE, wait))
+			r.parked = append(r.parked, parkedJob{job: j, pause: wait})
+		}
+	}
+	r.jobs = nil
+}
+
+// endFreeze lets the frozen keys expire again.
 func (r *round) endFreeze() {
 	if f := &r.freeze; f.end != nil {
 		f.end()
@@ -140,24 +195,34 @@ func (r *round) endFreeze() {
 	}
 }
 
-// awaitFreeze begins a freeze in the shards of the keys. The error is nil if a shard merely has another freeze.
-func (r *Runner) awaitFreeze(id uint64, keys [][]byte, until time.Time) (inForce bool, d *kvpb.ErrorDetail) {
-	responses := make(chan *kvpb.Response, len(keys))
-	r.setFreeze(id, keys, kvpb.FreezeStep_FREEZE_STEP_BEGIN, until, func(response *kvpb.Response) { responses <- response })
-	inForce = true
-	for range keys {
+// freezeResult sums up the shards' responses to the beginning of a freeze.
+type freezeResult struct {
+	// Both are false if a shard merely has another freeze of the same keys.
+	inForce, failed bool
+	shareWait       time.Duration
+}
+
+func (r *Runner) awaitFreeze(id uint64, shards []*kvpb.SetFreezeRequest, until time.Time) freezeResult {
+	responses := make(chan *kvpb.Response, len(shards))
+	r.setFreeze(id, shards, kvpb.FreezeStep_FREEZE_STEP_BEGIN, until, func(response *kvpb.Response) { responses <- response })
+	result := freezeResult{inForce: true}
+	for range shards {
 		response := <-responses
-		inForce = inForce && response.GetSetFreeze().GetInForce()
-		d = cmp.Or(d, response.GetError())
+		d := response.GetError()
+		result.inForce = result.inForce && response.GetSetFreeze().GetInForce()
+		result.failed = result.failed || d != nil
+		if d.GetReason() == kvpb.Reason_REASON_QUOTA_EXCEEDED {
+			result.shareWait = max(result.shareWait, time.Duration(d.RetryAfterMs)*time.Millisecond)
+		}
 	}
-	return inForce, d
+	return result
 }
 
 // keepFreeze renews a freeze until the result is called. A renewal does not wait for the previous one, because a large
 // commit may delay that one's response.
 //
 // If one shard has lost the freeze, it ends in all. Another round may have begun one there, and need the other shards.
-func (r *Runner) keepFreeze(id uint64, keys [][]byte) (end func()) {
+func (r *Runner) keepFreeze(id uint64, shards []*kvpb.SetFreezeRequest) (end func()) {
 	ended := make(chan struct{})
 	end = sync.OnceFunc(func() { close(ended) })
 	go func() {
@@ -166,10 +231,10 @@ func (r *Runner) keepFreeze(id uint64, keys [][]byte) (end func()) {
 		for {
 			select {
 			case <-ended:
-				r.setFreeze(id, keys, kvpb.FreezeStep_FREEZE_STEP_END, time.Now().Add(freezeLease), func(*kvpb.Response) {})
+				r.setFreeze(id, shards, kvpb.FreezeStep_FREEZE_STEP_END, time.Now().Add(freezeLease), func(*kvpb.Response) {})
 				return
 			case <-renewals.C:
-				r.setFreeze(id, keys, kvpb.FreezeStep_FREEZE_STEP_RENEW, time.Now().Add(freezeLease), func(response *kvpb.Response) {
+				r.setFreeze(id, shards, kvpb.FreezeStep_FREEZE_STEP_RENEW, time.Now().Add(freezeLease), func(response *kvpb.Response) {
 					if got := response.GetSetFreeze(); got != nil && !got.InForce {
 						end()
 					}
@@ -180,10 +245,11 @@ func (r *Runner) keepFreeze(id uint64, keys [][]byte) (end func()) {
 	return end
 }
 
-func (r *Runner) setFreeze(id uint64, keys [][]byte, step kvpb.FreezeStep, until time.Time, respond func(*kvpb.Response)) {
+func (r *Runner) setFreeze(id uint64, shards []*kvpb.SetFreezeRequest, step kvpb.FreezeStep, until time.Time, respond func(*kvpb.Response)) {
 	o := transact.Options{FreezeID: id, Until: until, FailFast: step == kvpb.FreezeStep_FREEZE_STEP_BEGIN}
-	for _, key := range keys {
-		r.config.Start(&kvpb.Request{Call: &kvpb.Request_SetFreeze{SetFreeze: &kvpb.SetFreezeRequest{Key: key, Step: step}}}, o, respond)
+	for _, s := range shards {
+		ask := &kvpb.SetFreezeRequest{Key: s.Key, Step: step, Scope: s.Scope, ClaimsKeys: s.ClaimsKeys}
+		r.config.Start(&kvpb.Request{Call: &kvpb.Request_SetFreeze{SetFreeze: ask}}, o, respond)
 	}
 }
 

@@ -50,6 +50,8 @@ type Job struct {
 	// leaders may answer those reads without confirming their leadership (X23). A wrong hint affects only
 	// performance.
 	Writes bool
+	// Reads is a hint that the job will probably write nothing. After a conflict it then runs from a snapshot (X65).
+	Reads bool
 	// Evictable says that the job's namespace is a cache, whose keys may be evicted at any time.
 	Evictable bool
 	// JoinsOnly is true if the job must not affect which queue later jobs join. Normally, later jobs on the same
@@ -82,6 +84,12 @@ type Job struct {
 	Abandoned func() bool
 	// Done is called exactly once: with nil after the commit, or with the job's error. It must not block.
 	Done func(error)
+
+	// The Runner sets these fields, which explain a slow or failed job once Done is called. ChangedKey is one that has
+	// kept changing between its attempts.
+	Attempts   int
+	Waits      kvpb.Waits
+	ChangedKey []byte
 
 	// user is the scheduler's state for the job's user.
 	user *scheduler.User

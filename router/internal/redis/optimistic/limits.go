@@ -223,6 +223,21 @@ const (
 	// A round that finds its namespace frozen tries again after a pause, which doubles. Each try takes log entries.
 	firstFreezePause = 5 * time.Millisecond
 	maxFreezePause   = 200 * time.Millisecond
+	// maxFreezeRangeBytes leaves room for the user's name.
+	maxFreezeRangeBytes = command.MaxFreezeScopeBytes - 512
+	// maxFreezeBoundBytes is the length beyond which a key is frozen by its beginning.
+	maxFreezeBoundBytes = 256
+	// longReadClaim is the length of an attempt from which the claim of a round that only reads counts against its share.
+	longReadClaim = 100 * time.Millisecond
+)
+
+// These limits apply to an [ownSnapshot].
+const (
+	// maxSnapshots allows for a first attempt that was cut short, and for keys that depend on changing values.
+	maxSnapshots     = 3
+	maxSnapshotBytes = command.MaxTxnReturned / 2
+	// discoveryPatience is how long a stale run goes on without reading a further key.
+	discoveryPatience = 250 * time.Millisecond
 )
 
 // These limits apply to prefetching and caching the data that jobs will probably read (readahead_*.go). Package

@@ -20,7 +20,8 @@ func runTime(jobs int) time.Duration { return maxRunTime + time.Duration(jobs)*r
 //  2. It runs the jobs one after the other on one Tx, so each job sees the writes of the earlier ones.
 //  3. It sends one commit, which compares the versions of all that was read and applies all writes.
 //
-// After claimAfter conflicts the round asks other writers to wait (claims.go). It stops expiry and eviction if
+// A round that only reads answers a conflict with a snapshot (snapshot.go).
+// After claimAfter conflicts any other round asks other writers to wait (claims.go). It stops expiry and eviction if
 // those may be the cause (freeze.go). After backOffAfter conflicts it ends, and its jobs try again in later rounds (backoff.go).
 //
 // Invariants:
@@ -52,6 +53,10 @@ type round struct {
 	claim ownClaim
 	// freeze stops expiry and eviction during an attempt, once they have caused a conflict.
 	freeze ownFreeze
+	// snapshot spares a round that only reads both of them.
+	snapshot ownSnapshot
+	// wrote says that a failed attempt has written, or that a job is expected to.
+	wrote bool
 	// attemptTime is the duration of the round's longest attempt, without its wait for claims.
 	attemptTime time.Duration
 }
@@ -76,10 +81,17 @@ func (r *round) commit() (err error) {
 	tx := newTx(r.runner)
 	defer tx.close()
 	tx.unconfirmed = slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.Writes })
+	r.wrote = tx.unconfirmed
 	for conflicts, backOffAt := 0, backOffAfter; ; {
 		r.dropOverdue(err)
 		if len(r.jobs) == 0 {
 			return nil
+		}
+		if r.freeze.isNeeded() {
+			if wait := r.beginFreeze(tx); wait > 0 {
+				r.awaitShare(wait)
+				return nil
+			}
 		}
 		err = r.attempt(tx)
 		if r.separateJobs(err) || r.removeJobsOfShard(tx, err) {
@@ -95,21 +107,25 @@ func (r *round) commit() (err error) {
 		if !ok {
 			return err
 		}
-		conflicts++
 		r.runner.Conflicts.Add(1)
+		r.wrote = r.wrote || tx.wrote || len(tx.accepted.writes) > 0
+		if r.restartFromSnapshot(tx, c, conflicts+1) {
+			continue
+		}
+		conflicts++
 		freezesMore := r.planFreeze(tx, conflicts)
 		if conflicts < claimAfter && !r.isSlow() && !r.freeze.isNeeded() {
 			tx.restart(c)
 			continue
 		}
-		if wasIncomplete := r.claim.addKeys(tx); wasIncomplete || freezesMore {
+		if wasIncomplete := r.claim.addKeys(tx, r.mayClaim); wasIncomplete || freezesMore {
 			backOffAt = max(backOffAt, min(conflicts+claimedAttempts, maxConflicts))
 		}
 		if conflicts == backOffAt {
 			r.backOff(&tx.contention, c, conflicts)
 			return nil
 		}
-		if conflicts >= claimAfter && len(r.jobs) > 1 {
+		if conflicts >= claimAfter {
 			tx.contention.compareReads(tx)
 		}
 		r.restartUnderClaim(tx, c)
@@ -125,8 +141,10 @@ func (r *round) isSlow() bool { return r.attemptTime > r.runner.config.RetryTime
 //   - It resets the Tx.
 func (r *round) restartUnderClaim(tx *Tx, c *conflict) {
 	first := r.claim.stopRefreshing == nil
-	r.claim.renew(c.hash, r.jobs, r.attemptTime)
+	r.claim.renew(c.hash, r.jobs, r.attemptTime, r.wrote)
+	began := time.Now()
 	r.claim.awaitAll(r.waitUntil())
+	r.noteWait(kvpb.Wait_CAUSE_CLAIM, time.Since(began))
 	if r.isSlow() {
 		time.Sleep(r.runner.config.RetryTime / drainShare) // Let other routers' writes in flight finish. No signal says when they have.
 	}
@@ -139,13 +157,18 @@ func (r *round) restartUnderClaim(tx *Tx, c *conflict) {
 }
 
 // attempt runs the jobs and sends their commit. It returns a conflict if the jobs must run again.
-func (r *round) attempt(tx *Tx) error {
-	if r.freeze.isNeeded() {
-		r.beginFreeze(tx)
-		defer r.endFreeze()
-	}
+func (r *round) attempt(tx *Tx) (err error) {
+	defer r.endFreeze()
 	began, waited := time.Now(), time.Duration(0)
-	defer func() { r.attemptTime = max(r.attemptTime, time.Since(began)-waited) }()
+	r.countAttempt(began)
+	defer func() {
+		took := time.Since(began) - waited
+		r.attemptTime = max(r.attemptTime, took)
+		r.noteWait(kvpb.Wait_CAUSE_CLAIM, waited)
+		if err != nil && isConflict(err) {
+			r.noteWait(kvpb.Wait_CAUSE_CONFLICT, took)
+		}
+	}()
 	tx.setDeadline(r.jobs)
 	tx.prefetch(r.jobs)
 	if err := r.runJobs(tx); err != nil {
@@ -173,6 +196,9 @@ func (r *round) attempt(tx *Tx) error {
 	}
 	waited = time.Since(ready)
 	response, err := r.runner.send(c, r.commitOptions(tx))
+	for _, j := range r.jobs {
+		j.Waits.Add(response.GetWaited())
+	}
 	if err == nil || !hadNoEffect(err) {
 		r.chargeCommit()
 	}

@@ -51,6 +51,8 @@ type Tx struct {
 	newlyClaimed bool
 	// freezeID names the attempt's freeze, or is zero (freeze.go).
 	freezeID uint64
+	// fromSnapshot is true if the attempt began with a snapshot of the round's keys (snapshot.go).
+	fromSnapshot bool
 	// usedCache is true if the round has used a key that is eligible for caching. The round must then update the
 	// cache after its commit.
 	usedCache bool
@@ -171,8 +173,8 @@ var spareTables = sync.Pool{New: func() any {
 // but has not arrived.
 type read struct {
 	*kvpb.GetResponse
-	// snapshot is true if the shard returned this record when it rejected the previous commit for a conflict. All
-	// such records were read at the same moment, and so are consistent with each other.
+	// snapshot is true if the shard returned this record when it rejected the previous commit for a conflict, or
+	// in a snapshot. All such records were read at the same moment, and so are consistent with each other.
 	snapshot bool
 	// speculative is true if the record comes from the cache and not from the shard.
 	speculative bool

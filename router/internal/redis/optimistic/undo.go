@@ -59,7 +59,7 @@ func (tx *Tx) restart(c *conflict) {
 	tx.unconfirmed = tx.unconfirmed && len(c.reused) > 0
 	tx.restarted = true
 	tx.newlyClaimed = false
-	tx.freezeID = 0
+	tx.freezeID, tx.fromSnapshot = 0, false
 	for i, op := range c.reads {
 		_ = tx.addRead(op.GetGet().Key, read{GetResponse: c.answers[i].GetGet(), snapshot: true})
 	}

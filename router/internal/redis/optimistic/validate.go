@@ -3,6 +3,7 @@ package optimistic
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -64,18 +65,21 @@ func (tx *Tx) validateFailure(failure error) error {
 //
 // There is one exception. If the round holds a claim and the job has read keys outside that claim, the job continues
 // despite stale reads. It cannot commit, but running to the end reveals all keys that the next attempt must claim.
-// Otherwise each attempt would discover only a few more of those keys.
+// Otherwise each attempt would discover only a few more of those keys. A run from a snapshot goes on likewise.
 func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc) {
-	for stale := false; ; {
+	var found discovery
+	var stale error
+	for revealsClaim := false; ; {
 		if tx.runIsLate(ctx) {
 			cancel(errLate)
 		}
-		if !stale {
-			err := tx.validateNewReads(ctx)
-			stale = isConflict(err)
-			if stale && !tx.runExceedsClaim(ctx) {
-				cancel(err)
+		if stale == nil {
+			if err := tx.validateNewReads(ctx); isConflict(err) {
+				stale, revealsClaim = err, tx.runExceedsClaim(ctx)
 			}
+		}
+		if discovers := tx.isDiscovering(ctx, &found); stale != nil && !revealsClaim && !discovers {
+			cancel(stale)
 		}
 		select {
 		case <-ctx.Done():
@@ -98,7 +102,11 @@ func (tx *Tx) runIsLate(ctx context.Context) bool {
 func (tx *Tx) runExceedsClaim(ctx context.Context) bool {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	return ctx.Err() == nil && tx.claimed != nil && (tx.wide || len(tx.readsOutside(tx.claimed)) > 0)
+	if ctx.Err() != nil || tx.claimed == nil {
+		return false
+	}
+	isUnclaimed := func(r listedRange) bool { return !tx.claimed[fingerprint(r.scope())] }
+	return tx.wide || slices.ContainsFunc(tx.listed.sorted, isUnclaimed) || len(tx.readsOutside(tx.claimed)) > 0
 }
 
 // validateNewReads asks the shards whether the keys that the attempt has read are still unchanged. It skips the
@@ -143,10 +151,10 @@ func (tx *Tx) needsNoComparison() bool {
 // consistent reports whether the attempt's reads are known to form a consistent snapshot. The snapshot must be newer
 // than the submission of every job in the round. Any one of these conditions is enough:
 //   - The shards have confirmed that all the keys are unchanged.
-//   - Only one key was read, from a leader that confirmed its leadership.
-//   - All the records came in one response: the shard's rejection of the previous commit.
+//   - Only one key was read, from a leader that confirmed its leadership, and without a freeze.
+//   - All the records came in one response: the shard's rejection of the previous commit, or a snapshot.
 func (tx *Tx) consistent() bool {
-	if tx.compared <= tx.validated || (tx.compared == 1 && !tx.unconfirmed && !tx.speculative) {
+	if tx.compared <= tx.validated || (tx.compared == 1 && !tx.unconfirmed && !tx.speculative && tx.freezeID == 0) {
 		return true
 	}
 	for key, e := range tx.entries {

@@ -195,7 +195,7 @@ func TestAWideJobClaimsTheNarrowestScopeOfItsKeys(t *testing.T) {
 		waittest.InVirtualTime(t, func(t *testing.T) {
 			var claimed []Fingerprint
 			err := <-withJobs(t, 0, 1).start(keys, func(tx *Tx) error {
-				defer func() { claimed = tx.readsOutside(nil) }()
+				defer func() { scope, _ := tx.scope(); claimed = []Fingerprint{fingerprint(scope)} }()
 				return writes(command.Increment, keys)(tx)
 			})
 			if err != nil || !slices.Equal(claimed, []Fingerprint{fingerprint([]byte(want))}) {

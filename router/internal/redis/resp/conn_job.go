@@ -159,6 +159,7 @@ func (jc jobConn) MonitorLine(db *commands.Database, in eval.Invocation, inScrip
 
 func (jc jobConn) Report(a *eval.Activity, discarded bool) {
 	jc.conn.countRefusalInJob(a)
+	jc.conn.noteWaitsOfJob(a)
 	to := jc.conn.meter.activity
 	to.lookups.add(a.Lookups)
 	for _, counts := range a.Calls {

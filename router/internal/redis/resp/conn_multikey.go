@@ -57,6 +57,7 @@ func (c *conn) runInChunks(cmd *command, q wire.Command) {
 	took := time.Since(began)
 	c.meter.addTime(cmd, took)
 	cmd.Summarize(&c.writer, *s)
+	c.quotaDelay.explain(c.slowPart, took+c.quotaDelay.took)
 	c.recordTime(cmd, c.database.Key(firstKey), took+c.quotaDelay.took)
 	c.server.budget.Release(budget.Cost(held))
 }

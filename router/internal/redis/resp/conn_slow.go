@@ -4,7 +4,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 // quotaDelay is how long a command has waited for its storage quota before it joined a batch.
@@ -29,11 +32,19 @@ func (d *quotaDelay) take() (taken *quotaDelay) {
 	return taken
 }
 
+// explain names the quota as the cause of a command's time, if it took the greater part.
+func (d *quotaDelay) explain(part *load.SlowPart, whole time.Duration) {
+	if part != nil && 2*d.took > whole {
+		part.Store(&loadpb.SlowRequest{Outcome: "ok", Waited: &loadpb.Wait{Cause: kvpb.Wait_CAUSE_QUOTA, TookUs: d.took.Microseconds()}})
+	}
+}
+
 // endReply records the whole time of a call: its wait for a quota, and that for its own responses.
 func (b *batch) endReply(c *call, refs []ref, took time.Duration) {
 	var key []byte
 	if c.delay != nil {
 		key, took = c.delay.key, took+c.delay.took
+		c.delay.explain(load.SlowPartOf(b.client.Context), took)
 	}
 	if len(refs) > 0 {
 		key = refs[0].slot.Key
@@ -49,6 +60,13 @@ func (c *conn) recordTime(cmd *command, key []byte, took time.Duration) {
 		c.recordSlow(cmd, key, took)
 	}
 	c.reportIfSlow(cmd, key, took)
+}
+
+// noteWaitsOfJob keeps the attempts and the longest wait of a job, in case its command was slow.
+func (c *conn) noteWaitsOfJob(a *eval.Activity) {
+	if a.Attempts > 1 || a.Waited != nil {
+		c.slowPart.Store(&loadpb.SlowRequest{Outcome: "ok", Attempts: uint32(a.Attempts), Waited: load.WaitOf(c.server.config.Guard, a.Waited)})
+	}
 }
 
 // reportIfSlow is recordTime without SLOWLOG. The command's time counts as spent in the router, apart from the last
@@ -67,6 +85,9 @@ func (c *conn) reportIfSlow(cmd *command, key []byte, took time.Duration) {
 	}
 	if s.Outcome == "ok" || c.meter.failure == "" {
 		s.Outcome = outcomeOf(c.meter.failure)
+	}
+	if s.Outcome != "oom" { // A quota refuses a command before its first attempt.
+		s.Attempts = max(s.Attempts, 1)
 	}
 	s.Call, s.TookUs = cmd.Name, max(s.TookUs, took.Microseconds())
 	s.RouterUs = s.TookUs - s.WireUs - s.StoreUs

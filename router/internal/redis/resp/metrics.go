@@ -34,7 +34,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 			s.executor.Queued.Load),
 		counter("script_commits", "Commits of scripts. Scripts that wait for the same tag share one.", s.runner.Commits.Load),
 		counter("script_conflicts", "Commits of scripts that failed because a key had changed, expired or been evicted.", s.runner.Conflicts.Load),
-		counter("script_freezes", "Attempts of scripts during which expiry and eviction waited in their namespace.", s.runner.Freezes.Load),
+		counter("script_freezes", "Attempts of scripts during which the expiry and eviction of their keys waited.", s.runner.Freezes.Load),
 		counter("script_predictions",
 			"Times that the undeclared keys of waiting scripts were derived from an earlier call, and read in one step.",
 			s.runner.Predictions.Load),

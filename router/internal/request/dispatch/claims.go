@@ -40,6 +40,7 @@ func (f *flight) attemptAfterClaims() {
 		}
 		f.waiting = true
 	}
+	f.beginWait(kvpb.Wait_CAUSE_CLAIM)
 	go f.awaitClaims(ends) // the new goroutine owns f from here on
 }
 

@@ -91,6 +91,7 @@ type flight struct {
 	reportsWork bool
 	cost        cost
 
+	waits *waits       // nil until the request has met an obstacle
 	trace *flightTrace // nil unless the call is traced
 
 	// roundTrip is the duration of the last attempt that was sent. "took" is the part of that time which the attempt
@@ -129,6 +130,7 @@ func (f *flight) attempt() {
 		f.expire()
 		return
 	}
+	f.waits.endWait()
 	table, detail := f.dispatcher.Routes()
 	if detail != nil {
 		f.fail(detail)
@@ -237,6 +239,7 @@ func (f *flight) Settled(c *callstream.Call) {
 		f.roundTrip = c.AnsweredAt.Sub(c.SentAt)
 		f.took = time.Duration(c.Response.TookUs) * time.Microsecond
 		c.Response.TookUs = 0 // This field is internal. Clients measure the total time themselves.
+		f.takeWait(c.Response)
 		f.cost.take(c.Response)
 		f.reportConnection(c)
 		f.traceSent(c)
@@ -273,6 +276,7 @@ func (f *flight) handleError(d *kvpb.ErrorDetail) {
 	f.metLock = f.metLock || d.Lock != nil || d.Gate != nil
 	if d.Lock != nil {
 		f.explainLock(d)
+		f.noteLock(d.Lock)
 	}
 	if g := d.Gate; g != nil {
 		d.Gate = nil
@@ -341,6 +345,7 @@ func (f *flight) handleLost(cause error) {
 // once, or is retried after a backoff.
 func (f *flight) follow(next retry.Decision) {
 	d, why := f.dispatcher, f.attempts.LastErr
+	f.noteFailure(why)
 	if d.coordinator.IsAbandoned(next.Lock) {
 		d.resolve(next.Lock)
 	}
@@ -392,6 +397,7 @@ func (f *flight) fail(d *kvpb.ErrorDetail) {
 }
 
 func (f *flight) finish(r *kvpb.Response) {
+	r = f.reportWaits(r)
 	if f.routerWrite != nil {
 		f.routerWrite.End()
 	}

@@ -46,6 +46,7 @@ func (f *flight) keepSlow(r *kvpb.Response, s stages) {
 	slow := &loadpb.SlowRequest{
 		Call: request.CallOf(f.name).Shown, Outcome: outcomeOf(r.GetError()), Attempts: uint32(f.attempts.Count), Store: uint64(f.attempts.Store),
 		TookUs: s.total.Microseconds(), RouterUs: s.router.Microseconds(), WireUs: s.wire.Microseconds(), StoreUs: s.store.Microseconds(),
+		Waited: load.WaitOf(f.dispatcher.guard, f.longestWait()),
 	}
 	if f.attempts.Route != nil {
 		slow.Shard = uint64(f.attempts.Route.Shard)
@@ -57,7 +58,10 @@ func (f *flight) keepSlow(r *kvpb.Response, s stages) {
 func (d *Dispatcher) keepSlowWait(ctx context.Context, req *kvpb.Request, waited time.Duration, denied *kvpb.ErrorDetail) {
 	if d.slow.isSlow(stages{total: waited}) {
 		us := waited.Microseconds()
-		d.addSlow(ctx, req, &loadpb.SlowRequest{Call: request.CallOf(request.Name(req)).Shown, Outcome: outcomeOf(denied), TookUs: us, RouterUs: us})
+		d.addSlow(ctx, req, &loadpb.SlowRequest{
+			Call: request.CallOf(request.Name(req)).Shown, Outcome: outcomeOf(denied), TookUs: us, RouterUs: us,
+			Waited: &loadpb.Wait{Cause: kvpb.Wait_CAUSE_QUOTA, TookUs: us},
+		})
 	}
 }
 

@@ -48,6 +48,7 @@ func (f *flight) beginQuotaWait() {
 		return
 	}
 	f.waiting = true
+	f.beginWait(kvpb.Wait_CAUSE_QUOTA)
 	go f.awaitQuota() // the new goroutine owns f from here on
 }
 

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
@@ -59,6 +60,9 @@ func (l *slowLog) record(f *flight, r *kvpb.Response, s stages) {
 	}
 	if f.attempts.Route != nil {
 		attrs = append(attrs, slog.Any("shard", f.attempts.Route.Shard), slog.Any("store", f.attempts.Store))
+	}
+	if w := load.WaitOf(f.dispatcher.guard, f.longestWait()); w != nil {
+		attrs = append(attrs, slog.String("waited_for", w.Text(excerpt(w.Key.GetPrefix()))), slog.Duration("waited", time.Duration(w.TookUs)*time.Microsecond))
 	}
 	if cause != "" {
 		attrs = append(attrs, slog.String("cause", cause))

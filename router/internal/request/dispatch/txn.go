@@ -125,6 +125,7 @@ func (x *transaction) noteStep(step *flight, r *kvpb.Response) {
 	f.attempts.Count = max(f.attempts.Count, step.attempts.Count)
 	f.attempts.Route, f.attempts.Store = step.attempts.Route, step.attempts.Store
 	f.roundTrip, f.took = step.roundTrip, step.took
+	f.noteWaitsOf(step)
 	if r.GetFetch() == nil && r.GetTxnPrepare() == nil {
 		return
 	}

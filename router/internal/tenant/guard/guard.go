@@ -60,7 +60,8 @@ type state struct {
 	counted  []*account // the entries of "accounts" that limit keys or storage
 	open     *view      // the unrestricted permissions that callers share while authentication is off
 	logins   logins
-	renewals sync.Map // of *bucket, by renewer
+	names    atomic.Pointer[tenantNames] // built by the first slow request that needs it
+	renewals sync.Map                    // of *bucket, by renewer
 	// suspension, if not nil, is the error with which all callers are refused.
 	suspension error
 	replaced   chan struct{} // closed when there is a newer state

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/work"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -24,8 +26,8 @@ type slowRequests struct {
 // slowRequest is one recorded slow request. It stores the key, the user and the client's address separately, because
 // not every caller may see them.
 type slowRequest struct {
-	// "public" holds the details of the request that are not sensitive: all but the key, the user and the client's
-	// address. It is nil in an unused slot.
+	// "public" holds the details of the request apart from its key, its user and the client's address. Only the names in its
+	// wait are sensitive. It is nil in an unused slot.
 	public *loadpb.SlowRequest
 	key    keyName
 	login  access.Login
@@ -66,9 +68,38 @@ func (l *slowRequests) list(v guard.Viewer, router string) (list []*loadpb.SlowR
 		if v.SeesUser(e.login.User) {
 			s.User, s.TokenName, s.ClientAddr = e.login.User, e.login.TokenName, e.remote
 		}
+		hideNames(s.Waited, v)
 		list = append(list, s)
 	}
 	return list
+}
+
+// WaitOf names the key and the tenant of a wait, which may be nil. The Recorder hides them from those who may not see them.
+func WaitOf(g *guard.Guard, w *kvpb.Wait) *loadpb.Wait {
+	if w == nil {
+		return nil
+	}
+	named := &loadpb.Wait{Cause: w.Cause, TookUs: int64(w.Micros), Shard: w.Shard, Store: w.Store}
+	named.Namespace, named.User = g.NamesOf(work.Tenant{Namespace: w.NamespaceSum, User: w.UserSum})
+	if len(w.Key) > 0 {
+		named.Key = new(nameOf("", w.Key)).proto()
+	}
+	return named
+}
+
+func hideNames(w *loadpb.Wait, v guard.Viewer) {
+	if w == nil {
+		return
+	}
+	if k := w.Key; k != nil && !v.SeesKey(k.Prefix, int(k.Length) > len(k.Prefix)) {
+		w.Key = nil
+	}
+	if !v.SeesUser(w.User) {
+		w.User = ""
+	}
+	if !v.SeesCluster() {
+		w.Namespace = ""
+	}
 }
 
 // SlowPart holds the last slow request that a connection's commands have sent to a store. It is for a listener whose

@@ -5,6 +5,7 @@ import { HotKeys, HotNamespaces, HotShards, KeyLink, requests, work } from "./lo
 import { Namespaces } from "./load_namespaces";
 import { Quota } from "./load_quota";
 import type { ClientFilter, Load, Usage } from "./load_types";
+import { describeWait } from "./load_wait";
 import { Badge, Card, Empty, Notice, Table } from "./parts";
 import { usePoll } from "./poll";
 import type { Session } from "./types";
@@ -94,7 +95,7 @@ function SlowRequests({ load: { slow_requests }, session }: { load: Load; sessio
         <Table
           wraps
           label="Slow requests"
-          columns={["Time", "Call", "Key", "User", ">Shard", "Outcome", ">Took", ">Router", ">Wire", ">Store"]}
+          columns={["Time", "Call", "Key", "User", ">Shard", "Outcome", ">Took", ">Router", ">Wire", ">Store", ">Attempts", "Waited longest for"]}
         >
           {slow_requests.map((slow) => (
             <tr key={`${slow.router} ${slow.at_ms} ${slow.took_us} ${slow.key?.checksum}`}>
@@ -112,6 +113,12 @@ function SlowRequests({ load: { slow_requests }, session }: { load: Load; sessio
               {took(slow.router_us)}
               {took(slow.wire_us)}
               {took(slow.store_us)}
+              <td class="number">{slow.attempts}</td>
+              <td>
+                {slow.waited && describeWait(slow.waited)}
+                {slow.waited?.key && <KeyLink of={slow.waited.key} session={session} />}
+                {slow.waited && <span class="muted"> ({duration(Number(slow.waited.took_us) / 1000)})</span>}
+              </td>
             </tr>
           ))}
         </Table>

@@ -49,6 +49,19 @@ export interface SlowRequest {
   router_us: string;
   wire_us: string;
   store_us: string;
+  attempts: number;
+  waited?: Wait;
+}
+
+/** What a request has waited for longest. A name is empty if the user may not see it. */
+export interface Wait {
+  cause: string;
+  took_us: string;
+  key?: Key;
+  namespace: string;
+  user: string;
+  shard: string;
+  store: string;
 }
 
 export interface Load {
