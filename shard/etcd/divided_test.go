@@ -49,7 +49,7 @@ func (s *shard) beginWrites(c etcd.Command) {
 
 // A record that a walk passes costs about a tenth of one that is read or written.
 func TestNoEntryOfLongWorkTouchesManyRecords(t *testing.T) {
-	const keys, most = 20_000, 6000
+	const keys, most = 20_000, 4000
 	for name, work := range map[string]func(*shard){
 		"a deletion":             func(s *shard) { s.must(transact(deleteAll)) },
 		"a comparison":           func(s *shard) { s.must(comparingAll(etcd.TargetMod, deleteAll)) },

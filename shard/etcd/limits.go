@@ -33,11 +33,11 @@ const (
 	seekWork  = 2 << 10
 )
 
-// These sizes bound one step of divided work (E21). Either takes about 10 ms.
+// These sizes bound one step of divided work (E21). Either takes about 5 ms of a core.
 var (
-	// stepWork is counted as maxWork is, and covers about 8,000 short keys.
-	stepWork    = threshold.Size{Normal: 1 << 20, Tiny: seekWork + 2*visitWork}
-	stepChanges = threshold.Size{Normal: 512, Tiny: 2}
+	// stepWork is counted as maxWork is, and covers about 5,000 short keys.
+	stepWork    = threshold.Size{Normal: 512 << 10, Tiny: seekWork + 2*visitWork}
+	stepChanges = threshold.Size{Normal: 256, Tiny: 2}
 )
 
 // These values apply to the time between the steps.
