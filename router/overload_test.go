@@ -90,7 +90,7 @@ func TestRequestsDoNotQueueForSlowStore(t *testing.T) {
 		})
 		h.Put(t, keys[1], "at another store")
 		_, body := livetest.StatusPage(t, h, "/metrics")
-		for cause, count := range map[string]string{"queue_delay": "[1-9]", "large_writes": "[0-9]", "costly_writes": "[0-9]"} {
+		for cause, count := range map[string]string{"queue_delay": "[1-9]", "large_writes": "[0-9]"} {
 			if want := `miruvor_router_turned_away_total\{cause="` + cause + `"\} ` + count; !regexp.MustCompile(want).MatchString(body) {
 				t.Errorf("the metrics lack %s", want)
 			}

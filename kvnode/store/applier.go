@@ -355,6 +355,7 @@ type applied struct {
 }
 
 func (e *applied) handle(w *worker) {
+	w.admission.noteApplied(e.replica, &e.run)
 	if w.replicas[e.replica.shard] != e.replica { // If the replica was sealed or discarded meanwhile, only clean up.
 		e.run.AbandonRest()
 		w.submitBacklog()

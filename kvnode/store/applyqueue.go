@@ -140,8 +140,8 @@ func (w *worker) submitBacklog() {
 }
 
 // next chooses the replica whose work goes to the applier next, and returns its index in the backlog. Clients wait
-// for leaders, and for followers that were asked to sync, so those may jump the line. After each of them comes the
-// replica that has waited longest, so no follower starves.
+// for leaders, and for followers that were asked to sync, so the smallest run of those may jump the line. A quiet
+// shard thus passes the many shards of a busy tenant. After it comes the replica that has waited longest, so none starves.
 //
 // A leader may not jump the line with more than maxUrgentBytes of entries. Otherwise the leaders on a slow store
 // would run at full speed, while its followers fell ever further behind.
@@ -149,9 +149,13 @@ func (f *applyQueue) next() int {
 	if f.urgentWasLast {
 		return 0
 	}
-	return max(0, slices.IndexFunc(f.backlog, func(h *replicaHandle) bool {
-		return h.isUrgent() && h.unapplied[0].run.Bytes() <= maxUrgentBytes
-	}))
+	at, least := 0, maxUrgentBytes+1
+	for i, h := range f.backlog {
+		if bytes := h.unapplied[0].run.Bytes(); bytes < least && h.isUrgent() {
+			at, least = i, bytes
+		}
+	}
+	return at
 }
 
 func (h *replicaHandle) isUrgent() bool { return h.raft.Leads() || h.isAskedFor(&h.unapplied[0]) }

@@ -59,7 +59,7 @@
 //	how a request is validated                      worker_admit.go, request.go, sessions.go, hashes.go
 //	size limits; how long retries are known         shard/command/limits.go; shard/fsm/limits.go
 //	when a store answers BUSY                       overload.go, store.go (Submit), inbox.go
-//	how fast costly writes enter the log            pacing.go, limits.go
+//	fair shares: when writes enter the log          admission*.go
 //	gets and their batches; scans and page limits   reader.go; pages.go, limits.go
 //	a page of many shards; confirming them all      scan_shards.go, scan_merge.go; scan_terms.go
 //	the number of readers                           config.go, kvnode/iowait

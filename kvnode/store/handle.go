@@ -49,7 +49,7 @@ type replicaHandle struct {
 	unapplied    []job // unapplied holds committed entries that have not been passed to the applier yet.
 	queueState   queueState
 	txns         replicaTxns
-	pacing       replicaPacing
+	admission    replicaAdmission
 	eviction     replicaEviction
 	confirmation confirmation
 	eligibility  replicaEligibility

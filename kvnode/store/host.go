@@ -168,5 +168,6 @@ func (q requestHost) WaitUntil(waitMs uint32) uint64 {
 func (r *Request) leaveInFlight() (bytes int64) {
 	bytes, r.bytes = r.bytes, 0
 	r.store.inFlight.Add(-bytes)
+	r.leaveTenant()
 	return bytes
 }

@@ -32,7 +32,7 @@ import (
 //	other workers pageShared
 //	readers       expiryAwaited, leaseExpired
 //	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, writeLocked,
-//	              precedenceBegan, precedenceEnded, writeTimed, finishUnfinished
+//	              precedenceBegan, precedenceEnded, writeRefused, finishUnfinished
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
 //	any loop      callback, settlePoint
 //	reply budget  writeReserved
@@ -112,8 +112,8 @@ func (b *inbox) submit(requests []*Request) (refused []*Request) {
 	return refused
 }
 
-// submitReserved queues a request that ends a transaction, even if the inbox already holds maxRequests requests. Such
-// requests have their own limit, maxReservedBytes.
+// submitReserved queues a request even if the inbox already holds maxRequests requests. The request must end a
+// transaction or come from a modest tenant, because both kinds have their own limits.
 func (b *inbox) submitReserved(r *Request) bool {
 	b.mu.Lock()
 	open := !b.closed

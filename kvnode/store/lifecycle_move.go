@@ -121,7 +121,7 @@ func (e discard) handle(w *worker) {
 	w.byShard = without(w.byShard, h)
 	abandon(w.eviction.refuseSteps(w.drainQueue(h)))
 	w.txns.closeReplica(h, w.store.noReplica(e.id))
-	h.pacing.refuseAll(w.store.noReplica(e.id))
+	w.admission.closeReplica(h, w.store.noReplica(e.id))
 	w.applier.jobs.post(job{task: dropRunning{h, e.others}})
 }
 

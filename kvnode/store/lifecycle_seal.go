@@ -140,7 +140,7 @@ func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	h.raft.Retire(why)
 	h.settling.end()
 	w.txns.closeReplica(h, why)
-	h.pacing.refuseAll(why)
+	w.admission.closeReplica(h, why)
 	w.touch(h) // Collect the replica's Raft output once more, which frees any snapshot that was received but not installed.
 }
 

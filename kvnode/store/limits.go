@@ -3,7 +3,6 @@ package store
 import (
 	"time"
 
-	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/shard"
 )
@@ -79,26 +78,6 @@ const (
 	readYieldBytes = 256 << 10
 )
 
-// workAllowance is the unapplied work that a [workAccount] may always have. Followers learn of a commit and report it
-// applied within about 200 ms, so a client that keeps a shard busy half of the time need not wait for them. Followers
-// that are ten times slower than their leader still stay within the default of Config.MaxSyncLag.
-var workAllowance = threshold.Size{Normal: int(100 * time.Millisecond), Tiny: int(pauseInterval)}
-
-// Limits on the pace of costly writes (pacing.go).
-const (
-	// leastBill is the least time that is billed at once. The times of quicker writes are added up until they reach it.
-	leastBill = 5 * time.Millisecond
-	// An account whose window is below openWindow counts as costly. That takes writes of 12 ms or more.
-	openWindow = 8
-	// costlyTicks (10 s) is how long an unused account is remembered as costly.
-	costlyTicks = 200
-	// Work earns credit if a majority has applied it within promptTicks (500 ms). Each tick takes 1/creditTicks of the
-	// credit away, so steady work holds the credit of 400 ms.
-	promptTicks, creditTicks = 10, 8
-	// The writes that wait in one account may take 1/waitingShare of Config.MaxShardBytes.
-	waitingShare = 4
-)
-
 // Limits on counting work (cost.go, cost_meter.go).
 const (
 	// A request with less extra work than leastCountedWork is small. It writes no shared sum, and its response stays short.
@@ -162,6 +141,11 @@ const (
 const (
 	// maxQueuedWrites bounds the writes of one shard that wait to be put into a Raft entry.
 	maxQueuedWrites = 16 << 10
+	// A tenant is modest while its unanswered requests take less than 1/modestShare of Config.MaxShardBytes. Only modest
+	// tenants may use the last 1/headroomShare of Config.MaxInFlightBytes, or exceed a shard's limit by as much.
+	modestShare, headroomShare = 64, 8
+	// tenantSlots is the number of counters that tenants share by their sums.
+	tenantSlots = 1024
 	// maxReservedBytes is the size of a reserve for requests that end a transaction. Such requests use the reserve
 	// when a queue is full (see useReserve). It is enough for thousands of them.
 	maxReservedBytes = 2 << 20

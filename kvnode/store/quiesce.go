@@ -179,7 +179,6 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		h.raft.Tick()
 		w.requestJoin(h)
 		h.upkeep.Tick()
-		w.pacer.tick(h)
 		if h.raft.HasWork() || h.txns.waiting() {
 			w.touch(h)
 		}
@@ -218,7 +217,7 @@ func (w *worker) quiesceLeader(h *replicaHandle) bool {
 	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || h.upkeep.NeedsTicks() || h.hasOpenTxns() || w.eligibility.keepsLeadersAwake() {
 		return false
 	}
-	if w.settler.keepsAwake(h) || h.pacing.needsTicks() {
+	if w.settler.keepsAwake(h) || h.admission.needsTicks() {
 		return false
 	}
 	rest, tell, ok := h.raft.TryQuiesce(after, w.isLive)

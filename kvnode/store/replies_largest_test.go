@@ -394,7 +394,7 @@ func (x *replyRig) checkFlood(call func(client int) *kvpb.Request) *kvpb.Respons
 	x.must(getCall("small"))
 	x.must(putCall("small", "v"))
 	// Costly transactions start a few at a time (R52a), and each may then wait for memory.
-	for i := 0; i < replyClients && (x.handle().pacing.waitingBytes > 0 || x.replies.waiters() > 0); i++ {
+	for i := 0; i < replyClients && (x.handle().admission.waitingBytes > 0 || x.replies.waiters() > 0); i++ {
 		x.pass(maxReservationWaitMs * time.Millisecond)
 	}
 	for i, p := range calls {

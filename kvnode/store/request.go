@@ -53,8 +53,14 @@ type Request struct {
 	wait  *lockWait // nil until the request has run into a transaction's lock
 	// waited is set by noteWait.
 	waited *kvpb.Wait
-	// account is set while the write counts as running in a [workAccount].
-	account *workAccount
+	// ticket is set for a client's write.
+	ticket *ticket
+	// tenant is whose work the request is. hasTenant is false if the call has no key that shows its namespace.
+	tenant    work.Tenant
+	hasTenant bool
+	// modest says that the tenant had few unanswered requests when this one arrived. It has added tenantBytes to them.
+	modest      bool
+	tenantBytes int64
 	// pin is set if the request reads a cut or a snapshot. It is the snapshot to read instead of the shard's current data.
 	pin *cuts.Pin
 	// pinning is the replica that a step of a cut pins. Such a request has no "replica".
@@ -115,7 +121,12 @@ func (r *Request) respond(response *kvpb.Response) {
 	r.send(response)
 }
 
-func (r *Request) refuse(d *kvpb.ErrorDetail) { r.send(kvpb.ErrorResponse(d)) }
+func (r *Request) refuse(d *kvpb.ErrorDetail) {
+	if r.isAdmitted() {
+		r.store.workerOf(r.shard()).inbox.post(writeRefused{r})
+	}
+	r.send(kvpb.ErrorResponse(d))
+}
 
 // send passes the response to r.Respond, and stops counting the request as in flight.
 func (r *Request) send(response *kvpb.Response) {
@@ -124,9 +135,7 @@ func (r *Request) send(response *kvpb.Response) {
 		r.noteFrozen(response)
 	}
 	r.reportCost(response)
-	if r.proposal != nil {
-		r.reportTime()
-	}
+	r.leaveTenant()
 	r.store.inFlight.Add(-r.bytes)
 	if r.replica != nil {
 		r.replica.inFlight.Add(-r.bytes)
@@ -203,6 +212,9 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 		}
 		return nil
 	}
+	if r.ticket != nil { // The write has waited.
+		return nil
+	}
 	c, ok := write.CommandOf(r.Call)
 	if !ok {
 		return refused(kvpb.Reason_REASON_UNIMPLEMENTED, r.shard(), "this store does not know the call; upgrade it to the router's version")
@@ -220,7 +232,11 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(),
 			"write %d of the session says that those below %d are answered, itself included", s.Sequence, s.AnsweredBelow)
 	}
-	r.proposal = &fsm.Proposal{Command: c, Deadline: r.deadline, Done: writeDone, Owner: r}
+	both := &struct { // One allocation serves them.
+		proposal fsm.Proposal
+		ticket   ticket
+	}{proposal: fsm.Proposal{Command: c, Deadline: r.deadline, Done: writeDone, Owner: r}}
+	r.proposal, r.ticket = &both.proposal, &both.ticket
 	r.proposal.Awaited = r.Call.GetTxnForget() == nil && !r.Call.GetTxnFinish().GetBackground()
 	return nil
 }
@@ -254,6 +270,7 @@ func writeDone(p *fsm.Proposal) {
 		r.refuse(p.Failure)
 		return
 	}
+	r.noteWaitInLog()
 	if p.Outcome.Refusal == effect.Locked {
 		r.store.workerOf(r.shard()).inbox.post(writeLocked{r})
 		return

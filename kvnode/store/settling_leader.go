@@ -45,7 +45,7 @@ func (ws *workerSettler) receiveReport(h *replicaHandle, m *transport.Envelope) 
 		return
 	}
 	ws.review(h)
-	if h.raft.HasWork() || h.pacing.waitingBytes > 0 {
+	if h.raft.HasWork() {
 		ws.worker.touch(h)
 	}
 }

@@ -89,8 +89,11 @@ type Store struct {
 	wideBytes      atomic.Int64 // wideBytes is the share of partBytes that wide transactions have.
 	reserved       atomic.Int64 // bytes of the requests that were admitted despite a full queue; see useReserve
 
-	inFlight atomic.Int64   // bytes of requests not answered
-	commits  latencyAverage // the latency of commits to the engine
+	inFlight atomic.Int64 // bytes of requests not answered
+	// inFlightOf divides them by tenant.
+	inFlightOf [tenantSlots]atomic.Int64
+
+	commits latencyAverage // the latency of commits to the engine
 	// syncs is the latency of the syncs that writes wait for. These are the syncs of Raft logs on disk and, with
 	// SyncAlways, those of the engine.
 	syncs   latencyAverage
@@ -233,7 +236,7 @@ func (s *Store) Submit(requests ...*Request) {
 		if r.Call.TimeoutMs > 0 {
 			r.deadline = now + uint64(r.Call.TimeoutMs)
 		}
-		if s.inFlight.Add(r.bytes) > s.config.MaxInFlightBytes && !r.useReserve() {
+		if !r.enterInFlight() && !r.useReserve() {
 			r.refuse(busy(r.shard(), 20, "store %v has %d MiB of unanswered requests", s.config.Store, s.config.MaxInFlightBytes>>20))
 			continue
 		}
@@ -246,7 +249,7 @@ func (s *Store) Submit(requests ...*Request) {
 	}
 	for i, lane := range lanes {
 		for _, r := range s.workers[i].inbox.submit(lane) {
-			if r.useReserve() && s.workers[i].inbox.submitReserved(r) {
+			if (r.modest || r.useReserve()) && s.workers[i].inbox.submitReserved(r) {
 				continue
 			}
 			r.refuse(busy(r.shard(), 20, "%d requests wait for a worker of store %v already", maxRequests, s.config.Store))
@@ -382,7 +385,7 @@ func (w *worker) close() {
 		h.raft.Close(w.store.shuttingDown(h.shard))
 		h.settling.end()
 		w.txns.closeReplica(h, w.store.shuttingDown(h.shard))
-		h.pacing.refuseAll(w.store.shuttingDown(h.shard))
+		w.admission.closeReplica(h, w.store.shuttingDown(h.shard))
 		h.machine.Close()
 		h.view.Release()
 	}

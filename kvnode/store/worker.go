@@ -71,7 +71,7 @@ type worker struct {
 	journal    workerJournal
 	acks       workerAcknowledgements
 	settler    workerSettler
-	pacer      workerPacer
+	admission  workerAdmission
 
 	// leaderships counts the leaderships that the worker has yet to transfer before the store stops.
 	leaderships atomic.Int64
@@ -105,7 +105,7 @@ func newWorker(s *Store, index int) *worker {
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.journal = workerSplits{f}, workerJournal{feature: f}
 	w.acks = workerAcknowledgements{feature: f}
-	w.settler, w.pacer = workerSettler{feature: f}, workerPacer{f}
+	w.settler, w.admission = workerSettler{feature: f}, workerAdmission{feature: f, flows: newFlows()}
 	w.eligibility = workerEligibility{feature: f}
 	return w
 }
@@ -144,6 +144,7 @@ func (w *worker) runOnce() {
 	}
 	w.step(w.lanes.messages)
 	w.handleRequests(w.lanes.requests)
+	w.admission.review()
 	for pass := 0; pass < maxPasses && w.collect(); pass++ {
 		if !w.publish() {
 			w.startLogSync()
@@ -171,6 +172,7 @@ func (w *worker) tick() {
 	w.repairs.checkEngine()
 	w.reviewSpills()
 	w.room.review()
+	w.admission.tick()
 	w.tickReplicas()
 	w.flushDeferred(w.staysDeferred)
 	w.requestSnapshots()
@@ -296,9 +298,6 @@ func (w *worker) collect() bool {
 		if h.txns.waiting() {
 			w.txns.review(h)
 		}
-		if h.pacing.waitingBytes > 0 {
-			w.pacer.review(h)
-		}
 		if h.raft.HasWork() {
 			w.touch(h)
 		}
@@ -363,6 +362,7 @@ func (w *worker) dispatch() {
 		run := &w.out.Applies[i]
 		h := w.replicas[run.Replica.Identity().Shard]
 		h.publishTerm()
+		w.admission.noteFollowed(h, run)
 		w.queueJob(job{replica: h, run: *run})
 	}
 	for _, i := range w.out.Installs {

@@ -20,7 +20,7 @@ func (w *worker) handleRequests(requests []*Request) {
 			r.refuse(d)
 			continue
 		}
-		if w.pacer.parks(h, r, now) || w.parkForReservation(h, r) {
+		if w.admission.parks(h, r, now) || w.parkForReservation(h, r) {
 			continue
 		}
 		if !r.isRead() && r.isStep() {

@@ -54,18 +54,13 @@ type Options struct {
 	FailFast bool
 	// Until, if set, replaces the router's default deadline.
 	Until time.Time
-	// CostlyFor, if set, marks the write as expensive for the store (see CostlyWork), and names the user who asked
-	// for it. The router throttles expensive writes per user.
-	CostlyFor string
+	// User names the user for whom the router makes a request of its own. Stores count the work towards that user's share.
+	User string
 	// FreezeID, unless zero, names the freeze at whose time the shards run the requests (X59).
 	FreezeID uint64
 	// ReportsWaits puts the longest wait into the response, which must then not reach a client.
 	ReportsWaits bool
 }
-
-// CostlyWork is the amount of work at which a write counts as expensive and is throttled. Stores report the work of
-// each op on a collection, roughly as the number of bytes processed (C11). This amount takes a store about 15 ms.
-const CostlyWork = 1 << 20
 
 // Result is how a transaction has ended.
 type Result struct {

@@ -23,7 +23,7 @@
 //	the requests to the stores                        cluster.go
 //	the head, its stamp; sending a command            space.go
 //	what clients get at a skipped revision            space_skips.go
-//	the compaction at a full quota; costly commands   space_quota.go
+//	the compaction at a full quota                    space_quota.go
 //	a tenant's shares; the waits for a rate quota     space_shares.go
 //	which of etcd's errors a client gets              errors.go
 //	Put, DeleteRange, Compact; their validation       kv.go; kv_check.go

@@ -240,7 +240,7 @@ func (s *space) sendOnce(ctx context.Context, c *core.Command) (core.Outcome, er
 	c.Seen = s.seen.get()
 	formation, added := s.route().Formation, s.addedBytes(c)
 	encoded := c.Encode()
-	response, err := s.do(withHint(ctx, c), write.Etcd(s.headKey, encoded, added), len(encoded))
+	response, err := s.do(ctx, write.Etcd(s.headKey, encoded, added), len(encoded))
 	if c.Kind != core.Nothing {
 		s.checkQuotas(ctx, added > 0)
 	}

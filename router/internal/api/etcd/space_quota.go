@@ -7,16 +7,12 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
 // recordBytes estimates what a record stores besides the prefix, a key and a value.
 const recordBytes = 48
-
-// manyValues is the number of stored values from which a Txn that reads them may be costly.
-const manyValues = 8
 
 // addedBytes estimates the most that a command stores, which is reserved until the store has reported the true amount. It is zero
 // for a command that must pass a full quota.
@@ -47,55 +43,6 @@ func maxValueOf(put *core.Op) int {
 		return core.MaxValue
 	}
 	return len(put.Value)
-}
-
-// The kinds of commands that can cost a store far more than their size suggests.
-const (
-	hintRevoke dispatch.Hint = 1 + iota
-	hintDelete
-	hintRead
-)
-
-// withHint sends such a command through the dispatcher's throttle. All of one kind share a prediction, because a client
-// seldom deletes the same range twice.
-func withHint(ctx context.Context, c *core.Command) context.Context {
-	var reach reach
-	switch reach.add(&c.Txn); {
-	case c.Kind == core.Revoke:
-		return dispatch.WithHint(ctx, hintRevoke)
-	case reach.comparesRange || reach.values >= manyValues:
-		return dispatch.WithHint(ctx, hintRead)
-	case reach.deletesRange:
-		return dispatch.WithHint(ctx, hintDelete)
-	}
-	return ctx
-}
-
-// reach describes the stored records that a Txn can touch.
-type reach struct {
-	comparesRange, deletesRange bool
-	values                      int // that it compares or copies
-}
-
-func (r *reach) add(t *core.Txn) {
-	for i := range t.If {
-		r.comparesRange = r.comparesRange || !t.If[i].IsPoint()
-		if t.If[i].Target == core.TargetValue {
-			r.values++
-		}
-	}
-	for _, ops := range [...][]core.Op{t.Then, t.Else} {
-		for i := range ops {
-			switch op := &ops[i]; {
-			case op.Kind == core.Nested:
-				r.add(op.Txn)
-			case op.Kind == core.Delete && !op.IsPoint():
-				r.deletesRange = true
-			case op.IgnoreValue:
-				r.values++
-			}
-		}
-	}
 }
 
 // checkQuotas follows each command of a client.

@@ -310,22 +310,6 @@ var greeds = map[string]struct {
 			n.t.Errorf("wiki's watch reads %v pages again", pages)
 		}
 	}},
-	"deletions": {press: func(n *neighbours) {
-		n.pressCostly(func(i int) {
-			_, _ = n.kv.DeleteRange(n.shop, &pb.DeleteRangeRequest{Key: fmt.Append(nil, i), RangeEnd: []byte("z")})
-		})
-	}},
-	"comparisons": {press: func(n *neighbours) {
-		n.pressCostly(func(int) {
-			put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("k")}}}
-			_, _ = n.kv.Txn(n.shop, &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("a"), RangeEnd: []byte("z")}}, Success: []*pb.RequestOp{put}})
-		})
-	}},
-	"revocations": {press: func(n *neighbours) {
-		n.pressCostly(func(i int) {
-			_, _ = pb.NewLeaseClient(n.conn).LeaseRevoke(n.shop, &pb.LeaseRevokeRequest{ID: int64(i)})
-		})
-	}},
 }
 
 func TestAGreedyTenantLeavesRoomForAnother(t *testing.T) {
@@ -341,20 +325,6 @@ func TestAGreedyTenantLeavesRoomForAnother(t *testing.T) {
 			})
 		})
 	}
-}
-
-// pressCostly sends a burst of commands, each of which keeps the shard busy for 200 ms.
-func (n *neighbours) pressCostly(send func(i int)) {
-	commands := n.observe("shop", func(apply func() *kvpb.Response) *kvpb.Response {
-		time.Sleep(200 * time.Millisecond) // in virtual time
-		response := apply()
-		response.Work = 64 << 20
-		return response
-	})
-	var sent atomic.Int64
-	n.press(50, func() { send(int(sent.Add(1))) })
-	time.Sleep(15 * time.Second) // in virtual time
-	n.wantAtMost("costly commands", commands.Load(), 10)
 }
 
 // fillQuota overwrites one key, so that history takes most of shop's quota.

@@ -16,7 +16,10 @@ import (
 //     already run the ops.
 //
 // The work of some ops, such as LREM, grows with the collection. A job is called costly if the work of such ops
-// reaches transact.CostlyWork. A costly job commits alone, so that its commit can be throttled for its user only.
+// reaches costlyWork. A costly job commits alone, so that only its own user waits for the commit's turn (R100).
+
+// costlyWork takes a store about 15 ms.
+const costlyWork = 1 << 20
 
 // Payer is charged for the resources that a job uses. Its methods must not block.
 type Payer interface {
@@ -52,9 +55,8 @@ func (c *commitCost) add(work int, ops changedBy) {
 	}
 }
 
-// costly reports whether the job's ops are so expensive for the stores that the job must commit alone and be
-// throttled.
-func (c commitCost) costly() bool { return c.openEnded >= transact.CostlyWork }
+// costly reports whether the job's ops are so expensive for the stores that the job must commit alone.
+func (c commitCost) costly() bool { return c.openEnded >= costlyWork }
 
 // changedBy says whether a command has changed a collection, and if so, whether the cost of the change can grow with
 // the collection's size.
@@ -110,12 +112,11 @@ func (j *Job) chargeWork(work int) {
 	}
 }
 
-// commitOptions returns the options for the round's commit. Expensive writes are throttled per user. So if the round
-// consists of one job with expensive ops, the options name that job's user.
+// commitOptions returns the options for the round's commit. It counts towards the share of the first job's user.
 func (r *round) commitOptions(tx *Tx) transact.Options {
 	o := tx.options()
-	if len(r.jobs) == 1 && (r.jobs[0].commitCost.costly() || tx.large.on) {
-		o.CostlyFor = r.jobs[0].User
+	if len(r.jobs) > 0 {
+		o.User = r.jobs[0].User
 	}
 	return o
 }

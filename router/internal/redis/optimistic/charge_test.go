@@ -88,16 +88,16 @@ func TestAJobPaysForItsOwnReadsAndWritesInASharedRound(t *testing.T) {
 func TestACostlyJobCommitsAloneInTheNameOfItsUser(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := withLongList(t)
-		var costlyFor []string
+		var users []string
 		start, startTxn := c.config.Start, c.config.StartTxn
 		c.config.Start = func(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
 			if r.GetTxn() != nil {
-				costlyFor = append(costlyFor, o.CostlyFor)
+				users = append(users, o.User)
 			}
 			start(r, o, respond)
 		}
 		c.config.StartTxn = func(r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
-			costlyFor = append(costlyFor, o.CostlyFor)
+			users = append(users, o.User)
 			startTxn(r, o, respond)
 		}
 		c.hold("a")
@@ -108,8 +108,8 @@ func TestACostlyJobCommitsAloneInTheNameOfItsUser(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		if want := []string{"", "ann", ""}; !slices.Equal(costlyFor, want) {
-			t.Errorf("the commits were costly for %q, want %q", costlyFor, want)
+		if want := []string{"bob", "ann", "bob"}; !slices.Equal(users, want) {
+			t.Errorf("the commits were for %q, want %q", users, want)
 		}
 	})
 }

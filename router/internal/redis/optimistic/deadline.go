@@ -75,10 +75,10 @@ func (j *Job) latestDeadline() time.Time { return j.submitted.Add(contestedTimes
 // lastStart returns the latest time at which the job may run or its commit may be sent.
 func (j *Job) lastStart() time.Time { return j.Deadline.Add(-j.margin) }
 
-// setDeadline gives an attempt the deadline of its most urgent job.
+// setDeadline gives an attempt the deadline and the user of its most urgent job.
 func (tx *Tx) setDeadline(jobs []*Job) {
 	first := slices.MinFunc(jobs, func(a, b *Job) int { return a.lastStart().Compare(b.lastStart()) })
-	tx.lastStart, tx.deadline = first.lastStart(), first.Deadline
+	tx.lastStart, tx.deadline, tx.user = first.lastStart(), first.Deadline, first.User
 }
 
 // late reports whether it is too late for the attempt to run a job or to send its commit.
@@ -87,7 +87,7 @@ func (tx *Tx) late() bool { return !time.Now().Before(tx.lastStart) }
 // options returns the options for each request of the attempt. A request ends by the deadline, and fails at once if its
 // shard has no leader.
 func (tx *Tx) options() transact.Options {
-	return transact.Options{Until: tx.deadline, FailFast: true, FreezeID: tx.freezeID, ReportsWaits: true}
+	return transact.Options{Until: tx.deadline, FailFast: true, User: tx.user, FreezeID: tx.freezeID, ReportsWaits: true}
 }
 
 // dropOverdue fails the jobs that are out of time, and removes them from the round. It also drops a job whose client

@@ -63,6 +63,8 @@ type Tx struct {
 	lastStart time.Time
 	// deadline is the time by which all requests of this attempt end.
 	deadline time.Time
+	// user is the user towards whose share of the stores the attempt's reads count.
+	user string
 	// clock is the time from which TTLs count in this attempt.
 	clock clock
 	// failed holds the errors of this attempt's failed reads, by the partition hash of the key.

@@ -25,7 +25,7 @@ type Store interface {
 	Flush(ctx context.Context, ranges []keyspace.Range) *kvpb.ErrorDetail
 	// StartInternal sends a request like Start, but leaves all permission checks to the caller. This lets the scripts
 	// of different users share a request. The request's keys must have one partition hash. Of the options, only
-	// o.Until, o.FailFast and o.CostlyFor apply.
+	// o.Until, o.FailFast and o.User apply.
 	StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
 	// StartTxnInternal starts a transaction like StartTxn, but checks no permissions.
 	StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result))

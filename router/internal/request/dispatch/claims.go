@@ -30,7 +30,7 @@ type Claims interface {
 func (f *flight) attemptAfterClaims() {
 	ends := f.findClaims()
 	if len(ends) == 0 {
-		f.attemptWithPermit()
+		f.attemptWithRoom()
 		return
 	}
 	if !f.waiting {
@@ -106,5 +106,5 @@ func (f *flight) awaitClaims(ends []chan struct{}) {
 			return
 		}
 	}
-	f.attemptWithPermit()
+	f.attemptWithRoom()
 }

@@ -107,7 +107,6 @@ type Dispatcher struct {
 	admission     admission
 	largeValues   largeValueLimiter
 	largeWrites   *budget.Window
-	throttle      *throttle
 	writeInterval *writeInterval
 
 	metrics  *metrics
@@ -146,7 +145,6 @@ func New(c Config) *Dispatcher {
 		},
 		largeValues:   largeValueLimiter{window: budget.NewWindow(maxLargeBytes), unread: c.UnreadResponses},
 		largeWrites:   budget.NewWindow(writeWindowBytes),
-		throttle:      newThrottle(),
 		writeInterval: newWriteInterval(c.WriteInterval, c.Stores.Flush),
 		metrics:       newMetrics(c.Metrics),
 		recorder:      cmp.Or(c.Recorder, load.NewRecorder(time.Now())),
@@ -175,12 +173,12 @@ func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time
 }
 
 // StartInternal is like Start, for a request that the router makes on behalf of scripts and other jobs. All its keys
-// must have one hash. Only the options FailFast, CostlyFor and FreezeID apply. The response includes the processing
+// must have one hash. Only the options FailFast, User and FreezeID apply. The response includes the processing
 // cost that stores have reported (Response.Work), so that the caller can charge it to a quota.
 func (d *Dispatcher) StartInternal(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(*kvpb.Response)) {
 	d.launch(&flight{
 		dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond,
-		attempts: retry.Attempts{FailFast: o.FailFast}, costlyFor: o.CostlyFor, freezeID: o.FreezeID, reportsWork: true,
+		attempts: retry.Attempts{FailFast: o.FailFast}, userSum: sumOfUser(o.User), freezeID: o.FreezeID, reportsWork: true,
 	})
 }
 
@@ -254,6 +252,9 @@ func (d *Dispatcher) launch(f *flight) {
 		return
 	}
 	f.admitted = true
+	if user, isClient := f.caller.User(); isClient {
+		f.userSum = sumOfUser(user)
+	}
 	f.caller.NoteRequest(f.req, d.countShards())
 	if mustWait {
 		f.beginQuotaWait()

@@ -6,8 +6,7 @@
 //  1. The listener validates it (shard/request) and calls Dispatcher.Start with a callback.
 //  2. Dispatcher.launch creates a flight: the request with all its attempts. It checks the caller's rights (guard),
 //     numbers the write in the router's session if the client has none, and takes an admission slot or answers BUSY.
-//     A write that may be costly then waits in the throttle, and a large write waits for the limit on large writes in
-//     flight.
+//     A large write then waits for the limit on large writes in flight.
 //  3. The flight looks up the key's shard and leader (routes), and queues an attempt on that store's stream
 //     (backend). Start returns.
 //  4. The stream hands the result to the flight. After an error, package retry decides whether to fail, retry at the
@@ -24,7 +23,7 @@
 // ends, and its caller divides the part again (package parts).
 //
 // A flight runs on its caller's goroutine, the store's stream or a timer. It has its own goroutine only while it
-// waits, as for memory, the throttle, a quota or a script's claim.
+// waits, as for memory, a quota or a script's claim.
 //
 //	to change                                      edit
 //	which errors are retried; the backoff          router/routing/retry/decide.go; router/routing/retry/config.go
@@ -41,7 +40,7 @@
 //	the reserve for renewals of leases and locks   renewal.go
 //	writes that wait for the claim of a script     claims.go
 //	memory for large reads; for large writes       largevalues.go; largewrites.go
-//	costly writes: their pace; which may be one    throttle.go; throttle_subjects.go, shard/collection/cost.go
+//	whose work a request is; what it has cost      cost.go
 //	the Go client's own backoff; its write window  router/client/do.go; router/client/largewrites.go
 //	how a batch is divided and answered            batchwrite.go; router/routing/parts/batch.go
 //	parts that move after a split                  pinned.go

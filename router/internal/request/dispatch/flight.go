@@ -80,11 +80,8 @@ type flight struct {
 	// releaseMemory frees the reservation for a large value; nil if there is none.
 	releaseMemory func()
 
-	// permit is the write's state in the throttle. It is nil if the request bypasses the throttle.
-	permit *permit
-	// costlyFor is set for an expensive write that the router makes on behalf of a user. It names that user, so that
-	// the write is throttled like the user's own writes.
-	costlyFor string
+	// userSum tells the stores whose work the request is. It is zero for the router's own and without authentication.
+	userSum uint32
 	// freezeID is set for the requests of a job that has frozen its namespace.
 	freezeID uint64
 	// reportsWork is set if the response must include Response.Work.
@@ -188,7 +185,7 @@ func (f *flight) send(table *routes.Table) {
 	if f.caller != nil { // the steps of a transaction have no caller
 		c.Request.StandbyEpoch = f.caller.WriterEpoch()
 	}
-	c.Request.FreezeId = f.freezeID
+	c.Request.FreezeId, c.Request.UserSum = f.freezeID, f.userSum
 	c.Request.LongestValue = f.valueLimit()
 	if f.readLocally(c) {
 		f.Settled(c)
@@ -407,7 +404,6 @@ func (f *flight) finish(r *kvpb.Response) {
 	if f.reportsWork {
 		r.Work = uint32(min(f.cost.work, math.MaxUint32))
 	}
-	f.returnPermit(r)
 	f.noteTimeout(r)
 	f.dispatcher.record(f, r)
 	f.unreserve()

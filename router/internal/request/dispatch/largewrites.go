@@ -10,9 +10,8 @@ func (f *flight) isLargeWrite() bool { return f.attempts.Writes() && f.bytes > b
 // attemptWithRoom sends the request's first attempt. A large write first waits for room, because the total size of
 // large writes in flight is limited.
 func (f *flight) attemptWithRoom() {
-	bytes := f.bytes + f.permit.createdBytes()
-	if f.attempts.Writes() && bytes > budget.FreeBytes {
-		f.attemptInWindow(bytes)
+	if f.isLargeWrite() {
+		f.attemptInWindow(f.bytes)
 		return
 	}
 	f.attempt()

@@ -56,46 +56,6 @@ const writeWindowBytes = 3 << 20
 // the limit. Even then, the response fits in a message of 16 MiB.
 const MaxResponseBytes = 11 << 20
 
-// These constants tune the throttle, which spaces out expensive writes: those that keep a store busy for a long time
-// (throttle.go).
-const (
-	// A window limits how many writes with the same user, op and key are in flight. It starts at firstWindow writes,
-	// and grows with each success.
-	//
-	// windowWork caps the bytes that stores must process for a whole window, as reported in Response.Work. For
-	// example, if the last write processed 1 MiB, the window holds at most 4 writes.
-	firstWindow, windowWork = 2, 4 << 20
-	// The router spaces out expensive writes according to how long they take. But a write that was delayed by an
-	// election would look far too expensive. So the measured time is capped at maxTimePerWork for each byte that the
-	// store had to process (Response.Work).
-	maxTimePerWork = 60 * time.Nanosecond
-
-	// These constants space out expensive writes. If such a write takes the time d, then:
-	//   - The same user's next expensive write may start d*minFactor later.
-	//   - The same shard's next expensive write may start d*factor later. The factor is d/factorStep, clamped between
-	//     minFactor and maxShardFactor. It grows with d, because a longer write delays the shard's other requests
-	//     more.
-	//
-	// Neither delay exceeds maxTaken.
-	minFactor, maxShardFactor = 2, 8
-	factorStep                = 20 * time.Millisecond
-	maxTaken                  = 4 * time.Second
-	// manyComparisons is the number of compared keys from which a transaction may be costly. Fewer keys read at most as
-	// much as one op on a collection, and a key that many small transactions compare must not get a window.
-	manyComparisons = 16
-	// maxFurtherWait bounds how long the throttle may delay an expensive write if another write of the same user is
-	// already waiting. A write that would wait longer is refused.
-	maxFurtherWait = time.Second
-
-	// maxRemembered is the size above which two maps for throttling expensive writes are pruned:
-	//   - throttle.costs holds the durations of past writes, and loses arbitrary entries.
-	//   - throttle.freeAt holds the times at which further writes may start, and loses the times that have passed.
-	maxRemembered = 4096
-)
-
-// replicasPerShard is the usual number of stores that must apply each write.
-const replicasPerShard = 3
-
 // These constants control how concurrent transactions send their steps together as a group (txn_groups.go).
 const (
 	// Concurrent transactions delay their requests to stores briefly, so that several requests can share a log entry.

@@ -87,7 +87,7 @@ func (a *admission) register(r prometheus.Registerer) {
 		Name: "miruvor_router_turned_away_total", Help: "Requests answered BUSY by this router itself, by cause.",
 	}, []string{"cause"})
 	for _, cause := range []Cause{
-		causeRequests, causeBytes, causeQueueDelay, causeWaiting, causeKeyWaits, causeLargeWrites, causeCostlyWrites,
+		causeRequests, causeBytes, causeQueueDelay, causeWaiting, causeKeyWaits, causeLargeWrites,
 		CauseUnreadResponses, CauseConnections, CauseReceiving, CauseWatches,
 	} {
 		a.rejected.WithLabelValues(string(cause)) // start at zero, so rate() sees the first rejection

@@ -71,7 +71,6 @@ func (f *flight) move() {
 	if f.routerWrite != nil {
 		f.routerWrite.End()
 	}
-	f.returnPermit(nil)
 	f.dispatcher.release(f)
 	f.unreserve()
 	f.respond(nil)

@@ -43,7 +43,7 @@ func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact
 	}
 	x := &transaction{options: o, fanOut: layout.FanOutOf(req.GetTxn(), d.countShards())}
 	d.countRanges(req.GetTxn())
-	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, costlyFor: o.CostlyFor, respond: func(r *kvpb.Response) {
+	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, userSum: sumOfUser(o.User), respond: func(r *kvpb.Response) {
 		x.result.Response = r
 		respond(x.result)
 	}}

@@ -136,7 +136,7 @@ func (r *run) startSteps(steps []*transact.Step) {
 		step := d.newStep(r.ctx, s, r.endStep)
 		if r.txn != nil {
 			r.txn.shareWindow(step)
-			step.freezeID = r.txn.options.FreezeID
+			step.freezeID, step.userSum = r.txn.options.FreezeID, r.txn.flight.userSum
 		}
 		if request.NeedsSync(s.Request) {
 			step.call.Delay = d.groups.maxDelay

@@ -18,8 +18,8 @@ import (
 
 // A listing compares a range of listedRecords large values, and puts a key. It takes the leader listingTime.
 const (
-	listedPrefix                    = "__ns:files__:0:"
-	listedRecords, listedValueBytes = 10, 64 << 10
+	listedPrefix                    = greedyPrefix
+	listedRecords, listedValueBytes = 10, 512 << 10
 	listingTime                     = 30 * time.Millisecond
 )
 
@@ -61,8 +61,8 @@ func (it slowReadsIterator) Value() []byte {
 	return value
 }
 
-// pacingRig is a shard with the default ticks and syncs, whose followers are slower than its leader by given factors.
-type pacingRig struct {
+// listingRig is a shard with the default ticks and syncs, whose followers are slower than its leader by given factors.
+type listingRig struct {
 	*cluster
 	at        ident.StoreID // the leader
 	own       *slowReads
@@ -70,10 +70,11 @@ type pacingRig struct {
 	listed    *kvpb.RangeCondition
 }
 
-func newPacingRig(t *testing.T, slowdowns ...int64) *pacingRig {
+func newListingRig(t *testing.T, slowdowns ...int64) *listingRig {
 	engines := map[ident.StoreID]*slowReads{}
-	x := &pacingRig{listed: &kvpb.RangeCondition{Prefix: []byte(listedPrefix)}}
+	x := &listingRig{listed: &kvpb.RangeCondition{Prefix: []byte(listedPrefix)}}
 	x.cluster = newClusterWith(t, 1, func(c *cluster) {
+		c.fileBytes, c.budgetBytes = 4<<20, 128<<20
 		c.config = func(config *Config) {
 			engines[config.Store] = &slowReads{Engine: config.Engine}
 			config.Engine, config.Sync, config.TickEvery, config.Metrics = engines[config.Store], SyncAlways, 0, prometheus.NewRegistry()
@@ -97,20 +98,20 @@ func newPacingRig(t *testing.T, slowdowns ...int64) *pacingRig {
 	return x
 }
 
-func (x *pacingRig) speedUp() {
+func (x *listingRig) speedUp() {
 	for _, e := range x.followers {
 		e.slowdown.Store(0)
 	}
 }
 
-func (x *pacingRig) listing() *kvpb.Request { return comparison(x.listed, puts("index").ThenOps...) }
+func (x *listingRig) listing() *kvpb.Request { return comparison(x.listed, puts("__ns:files__:1:index").ThenOps...) }
 
 func comparison(r *kvpb.RangeCondition, then ...*kvpb.TxnOp) *kvpb.Request {
 	txn := &kvpb.TxnRequest{Compare: []*kvpb.Compare{{Range: r}}, ThenOps: then}
 	return &kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: txn}}}
 }
 
-func (x *pacingRig) send(call *kvpb.Request) {
+func (x *listingRig) send(call *kvpb.Request) {
 	if got := x.call(x.at, 1, call); got.GetError() != nil {
 		x.t.Errorf("refused: %v", got.GetError())
 		<-time.After(time.Second)
@@ -118,21 +119,20 @@ func (x *pacingRig) send(call *kvpb.Request) {
 }
 
 // backlog is the number of listings that the leader has applied, and no majority.
-func (x *pacingRig) backlog() int64 {
+func (x *listingRig) backlog() int64 {
 	return x.own.listings() - max(x.followers[0].listings(), x.followers[1].listings())
 }
 
-// overdraw sends listings until the next one must wait.
-func (x *pacingRig) overdraw() {
-	for range allowance()/listingTime + 1 {
-		x.send(x.listing())
-	}
+// overdraw sends a listing, and lets its bill age until the next one must wait.
+func (x *listingRig) overdraw() {
+	x.send(x.listing())
+	<-time.After((graceTicks + 1) * x.stores[x.at].config.TickEvery)
 }
 
 func TestCostlyWorkEntersTheLogNoFasterThanAMajorityAppliesIt(t *testing.T) {
 	for _, clients := range []int{1, 20} {
 		waittest.InVirtualTime(t, func(t *testing.T) {
-			x := newPacingRig(t, 10, 12)
+			x := newListingRig(t, 10, 12)
 			x.send(x.listing())
 			end := time.Now().Add(5 * time.Second)
 			var listers sync.WaitGroup
@@ -166,7 +166,7 @@ func TestCostlyWorkEntersTheLogNoFasterThanAMajorityAppliesIt(t *testing.T) {
 
 func TestOnlyTheLeaderWalksTheRangeOfATransactionThatWritesNothing(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		x := newPacingRig(t, 1, 1)
+		x := newListingRig(t, 1, 1)
 		if got := x.call(x.at, 1, comparison(x.listed)); !got.GetLargeTxn().GetTxn().GetSucceeded() {
 			t.Fatalf("got %v", got)
 		}
@@ -179,7 +179,7 @@ func TestOnlyTheLeaderWalksTheRangeOfATransactionThatWritesNothing(t *testing.T)
 
 func TestASlowMinorityDoesNotSlowCostlyWork(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		x := newPacingRig(t, 1, 100)
+		x := newListingRig(t, 1, 100)
 		for range 20 { // earns the credit
 			x.send(x.listing())
 		}
@@ -193,37 +193,9 @@ func TestASlowMinorityDoesNotSlowCostlyWork(t *testing.T) {
 	})
 }
 
-func TestOnlyALongWriteMakesItsAccountCostly(t *testing.T) {
-	for _, long := range []bool{false, true} {
-		var p replicaPacing
-		p.bill(&writeTimed{took: listingTime, billed: listingTime, long: long}, 0)
-		if got := p.accounts[0].isCostly(); got != long {
-			t.Errorf("after a write that is long (%v), the account is costly: %v", long, got)
-		}
-	}
-}
-
-func TestTheWaitingWritesOfManyAccountsLeaveMemoryForOtherShards(t *testing.T) {
-	const maxShardBytes, writeBytes = 64 << 20, 1 << 20
-	var p replicaPacing
-	for range 100 {
-		a := &workAccount{}
-		for p.mayWait(a, writeBytes, maxShardBytes) {
-			a.waitingBytes += writeBytes
-			p.waitingBytes += writeBytes
-		}
-		if a.waitingBytes > maxShardBytes/waitingShare {
-			t.Fatalf("%d bytes wait in one account", a.waitingBytes)
-		}
-	}
-	if p.waitingBytes != maxShardBytes {
-		t.Errorf("%d bytes wait in the shard", p.waitingBytes)
-	}
-}
-
 func TestRefusalsNameTheWorkThatFollowersHaveYetToApply(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		x := newPacingRig(t, 100, 100)
+		x := newListingRig(t, 100, 100)
 		x.overdraw()
 		hurried := x.listing()
 		hurried.TimeoutMs = 500
@@ -243,7 +215,7 @@ func TestRefusalsNameTheWorkThatFollowersHaveYetToApply(t *testing.T) {
 
 func TestAWriteStopsWaitingForFollowersWhenItsLeaderStepsDown(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		x := newPacingRig(t, 100, 100)
+		x := newListingRig(t, 100, 100)
 		x.overdraw()
 		x.isolate(x.at)
 		patient := x.listing()
@@ -256,7 +228,7 @@ func TestAWriteStopsWaitingForFollowersWhenItsLeaderStepsDown(t *testing.T) {
 
 func TestAShardQuiescesAfterCostlyWork(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		x := newPacingRig(t, 2, 2)
+		x := newListingRig(t, 2, 2)
 		x.overdraw()
 		x.send(x.listing())
 		x.eventually("all replicas are quiesced", func() bool { return x.quiescedCount() == 3 })
