@@ -22,8 +22,7 @@ import (
 // expired, so the history gets no edit of it.
 func (m *Machine) writeCollection(c *effect.Change, wasOverdue bool) error {
 	if c.KeepsVersion && c.Record.Expiry == c.Replaced.Expiry { // Clients can see an expiry that a reset has set back.
-		m.writePrune(c)
-		return nil
+		return m.writePrune(c)
 	}
 	m.state.Sequence++
 	version := m.state.Version()
@@ -43,10 +42,14 @@ func (m *Machine) writeCollection(c *effect.Change, wasOverdue bool) error {
 		w.cause.op = c.Op.Code
 	}
 	if c.Op != nil {
-		m.stageNodes(c.Key, &w.record, &c.Op.Changes)
+		if err := m.stageNodes(c.Key, &w.record, &c.Op.Changes); err != nil {
+			return err
+		}
 	}
 	if c.String != nil {
-		m.stageNodes(c.Key, &w.record, &tree.Changes{Written: c.String.Chunks})
+		if err := m.stageNodes(c.Key, &w.record, &tree.Changes{Written: c.String.Chunks}); err != nil {
+			return err
+		}
 	}
 	if c.Op != nil && c.Deleted {
 		// Keep the type of the deleted collection, so that it appears in the shard's history of recent writes.
@@ -60,11 +63,14 @@ func (m *Machine) writeCollection(c *effect.Change, wasOverdue bool) error {
 }
 
 // writePrune stores another tree for the same elements (C36). It takes no version, and the history leaves it out.
-func (m *Machine) writePrune(c *effect.Change) {
+func (m *Machine) writePrune(c *effect.Change) error {
 	w := write{key: c.Key, record: c.Record, cause: cause{kind: command.Reap}, keepsVersion: true}
 	w.record.Version = c.Replaced.Version
-	m.stageNodes(c.Key, &w.record, &c.Op.Changes)
+	if err := m.stageNodes(c.Key, &w.record, &c.Op.Changes); err != nil {
+		return err
+	}
 	m.stage(w, c.Replaced)
+	return nil
 }
 
 // editOf returns which elements of a large collection a write has changed. An incremental backup can then copy just
@@ -81,19 +87,23 @@ func editOf(c *effect.Change) *headEdit {
 }
 
 // stageNodes buffers an op's changes to the B+tree nodes. The next Flush passes the changes to the engine.
-func (m *Machine) stageNodes(key []byte, head *keys.Record, op *tree.Changes) {
+func (m *Machine) stageNodes(key []byte, head *keys.Record, op *tree.Changes) error {
 	if len(op.Written)+len(op.Freed)+len(op.Garbage) == 0 {
-		return
+		return nil
 	}
 	hash, id := partition.Of(key), head.Collection
 	m.trees.hadNodes = true
-	for _, node := range op.Written {
+	for i, node := range op.Written {
+		if err := m.pauses.amongNodes(i); err != nil {
+			return err
+		}
 		m.trees.add(treeChange{key: keys.NodeKey(hash, id, node.Number), data: node.Data, number: node.Number, version: head.Version})
 	}
 	for _, number := range op.Freed {
 		m.trees.add(treeChange{key: keys.NodeKey(hash, id, number), deleted: true})
 	}
 	m.discard(key, id, op.Garbage)
+	return nil
 }
 
 // evaluateOps runs a command that may write to collections. It rolls the command back after an error, or if the

@@ -116,6 +116,14 @@ func (p *pauses) afterValue(bytes int) error {
 	return p.ifDue()
 }
 
+// amongNodes pauses in a loop over the nodes that an op has written, of which a long string has 70,000.
+func (p *pauses) amongNodes(i int) error {
+	if (i+1)%nodesPerPause != 0 {
+		return nil
+	}
+	return p.ifDue()
+}
+
 func (p *pauses) ifDue() error {
 	if p.pauser == nil {
 		return nil

@@ -71,7 +71,10 @@ func (t counting) omitted(key []byte, bytes int) error {
 func (t counting) writeNodes(c *effect.Change, counter keys.Counter, hash partition.Hash) error {
 	id := cmp.Or(c.Record.Collection, t.m.state.Version()+1)
 	var grown uint64
-	for _, node := range c.Op.Written {
+	for i, node := range c.Op.Written {
+		if err := t.m.pauses.amongNodes(i); err != nil {
+			return err
+		}
 		bytes, err := t.growth(hash, id, node)
 		if err != nil {
 			return err

@@ -41,6 +41,8 @@ const (
 	// A state machine pauses after reading a certain number of bytes, so that other shards get a turn. Even a tiny
 	// read takes time. Each B+tree node or record therefore counts as at least minNodeBytes.
 	minNodeBytes = 1 << 10
+	// nodesPerPause are buffered or counted in about a millisecond.
+	nodesPerPause = 2048
 )
 
 // These limits apply to the key and byte counters of namespaces (counters.go, counters_cursor.go and
