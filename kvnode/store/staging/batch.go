@@ -63,6 +63,8 @@ type space struct {
 	records uint32
 	// waiting has the keys in Batch.last.
 	waiting map[string]bool
+	// damaged is set once a former value was unreadable. All further writes then wait, and nothing more is read.
+	damaged bool
 }
 
 type write struct {
@@ -145,8 +147,12 @@ func (b *Batch) hidden(id engine.Space) *space {
 // saveFormer adds the former value of the write's key to the undo record. It returns false if that is too large or
 // unreadable. Damage needs no report here, because the write replaces the damaged value.
 func (s *space) saveFormer(w *write) bool {
+	if s.damaged {
+		return false
+	}
 	value, exists, err := s.before.Get(w.key)
-	if err != nil || len(value) > len(w.value)+maxUndoExcessBytes {
+	s.damaged = err != nil
+	if s.damaged || len(value) > len(w.value)+maxUndoExcessBytes {
 		return false
 	}
 	s.undo = appendUndo(s.undo, write{key: w.key, value: value, deletes: !exists})
