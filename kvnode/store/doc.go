@@ -31,6 +31,7 @@
 //	waits     requests that wait for a key to change, for blocking commands
 //	cuts      pauses and snapshots for backups
 //	watchdog  whether the disk is slow or hangs
+//	staging   large commits in small batches, and their rollback; applier_staging.go connects it
 //
 // A feature that changes how requests or entries pass through a worker stays in this package, as a type such as
 // workerTxns or workerSplits. The worker holds it, and calls it from handleRequests, tick and close.
