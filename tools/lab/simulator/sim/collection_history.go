@@ -127,7 +127,7 @@ func (t tap) View(s engine.Space) (engine.View, error) {
 	}
 	view = damageableView{view, t.node}
 	if t.node.world.collections == nil {
-		return view, nil
+		return orderedView{view, t.node}, nil
 	}
 	return observedView{view, t.node}, nil
 }
@@ -143,6 +143,7 @@ var _ fsm.Observer = observedView{}
 // Observe implements fsm.Observer. It remembers each write to a collection's key, so that the checker can see the
 // write when its batch commits.
 func (v observedView) Observe(sequence, version uint64, c fsmeffect.Change) {
+	orderedView(v).Observe(sequence, version, c)
 	id := writeID{v.Space(), sequence}
 	delete(v.node.observed, id)
 	if !isCollectionKey(string(c.Key)) {

@@ -106,6 +106,7 @@ type node struct {
 	// staged has the unfinished staged commits. faultAwaitsStaging reserves n.fault for one of their parts.
 	staged             map[engine.Space]*stagedCommit
 	faultAwaitsStaging bool
+	writtenKeys        map[writeID]string // see [orderedView]
 
 	struck      bool    // struck is set once the injected engine fault has happened. The engine then rejects writes.
 	sending     int     // the number of outgoing snapshots
@@ -180,6 +181,7 @@ func (n *node) open() error {
 	w := n.world
 	n.engine.Inject(n.inject)
 	n.staged, n.faultAwaitsStaging = map[engine.Space]*stagedCommit{}, false
+	n.writtenKeys = map[writeID]string{}
 	e := tap{Engine: n.engine, node: n}
 	osBoot := fmt.Sprint("os-", n.osBoot)
 	local, err := localspace.Open(e, localspace.Start{OSBoot: osBoot, Random: w.rng.Uint64, RejoinOldCopy: n.rejoinOldCopy})

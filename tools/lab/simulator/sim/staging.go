@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	fsmeffect "github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -12,6 +13,8 @@ import (
 type stagedCommit struct {
 	veil    engine.Veil
 	effects []effect
+	// after is the sequence number of the last write before the commit.
+	after uint64
 }
 
 // markPrefix begins the key of the record that a staged commit deletes with its last part.
@@ -20,8 +23,31 @@ var markPrefix = []byte("staged/")
 // Hide begins a staged commit.
 func (t tap) Hide(s engine.Space) (engine.Veil, error) {
 	veil, err := t.Engine.Hide(s)
-	t.node.staged[s] = &stagedCommit{veil: veil}
+	state, _, _ := t.node.load(s) // The checker reports an unreadable state.
+	t.node.staged[s] = &stagedCommit{veil: veil, after: state.Sequence}
 	return veil, err
+}
+
+// orderedView notes the order of a state machine's writes, because a staged commit keeps only that of each key.
+type orderedView struct {
+	engine.View
+	node *node
+}
+
+// Observe implements fsm.Observer.
+func (v orderedView) Observe(sequence, _ uint64, c fsmeffect.Change) {
+	v.node.writtenKeys[writeID{v.Space(), sequence}] = string(c.Key)
+}
+
+// inOrder sorts the effects of a staged commit as the state machine has written them.
+func (n *node) inOrder(s engine.Space, after uint64, effects []effect) (sorted []effect) {
+	for id := (writeID{s, after + 1}); n.writtenKeys[id] != ""; id.sequence++ {
+		if i := slices.IndexFunc(effects, func(e effect) bool { return e.key == n.writtenKeys[id] }); i >= 0 {
+			sorted = append(sorted, effects[i])
+			effects = slices.Delete(effects, i, i+1)
+		}
+	}
+	return append(sorted, effects...)
 }
 
 func (b *tappedBatch) recordStaging(s engine.Space, deleted []byte) {
@@ -43,7 +69,7 @@ func (n *node) visibleEffects(b *tappedBatch) (visible []touched) {
 			// The checker reads the space at once, and the store never lifts the veil if the commit seems to have failed.
 			c.veil.Lift()
 			delete(n.staged, t.space)
-			visible = append(visible, touched{t.space, slices.Concat(c.effects, t.effects)})
+			visible = append(visible, touched{t.space, n.inOrder(t.space, c.after, slices.Concat(c.effects, t.effects))})
 		default:
 			c.effects = append(c.effects, t.effects...)
 		}
