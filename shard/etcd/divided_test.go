@@ -73,14 +73,15 @@ func TestNoEntryOfLongWorkTouchesManyRecords(t *testing.T) {
 
 func TestWritersThatOutrunTrimmingMakeNoStepLong(t *testing.T) {
 	s := newEtcd(t)
-	s.fill(2000, 6, 0)
+	s.fill(8000, 6, 0)
+	s.fill(8000, 6, 0)
 	s.must(etcd.Command{Kind: etcd.Compact, Revision: s.head().Revision})
 	s.reapNext(s.nowMs + minute)
+	s.largest = 0
 	for range 200 {
 		s.fill(100, 6, 0)
 	}
-	s.largest = 0
-	if s.wait(2 * hour); s.largest > 2000 {
+	if s.wait(2 * hour); s.largest > 3000 {
 		t.Errorf("a step touches %d records", s.largest)
 	}
 }
