@@ -105,7 +105,7 @@ var borders = []border{
 var closed = map[string][]string{
 	// Applications import the Go client, so it must have few dependencies.
 	"router/client": {
-		"proto", "internal/net/address", "internal/net/backoff", "internal/budget", "internal/net/callstream", "internal/net/dial",
+		"proto", "internal/net/address", "internal/net/backoff", "internal/budget", "internal/work", "internal/net/callstream", "internal/net/dial",
 		"internal/net/hedge", "internal/keyspace/plainkeys", "internal/session", "internal/security/tlsconfig",
 	},
 	"router/coord": {"router/client"},

@@ -36,6 +36,23 @@ func (q *Queue[T]) Push(t Tenant, item T) {
 	q.count(namespace, user, 1)
 }
 
+// PushFront adds an item ahead of the tenant's earlier ones.
+func (q *Queue[T]) PushFront(t Tenant, item T) {
+	namespace := q.namespaces.of(t.Namespace)
+	user := namespace.holds.of(t.User)
+	user.holds = slices.Insert(user.holds, 0, item)
+	q.count(namespace, user, 1)
+}
+
+// Peek returns the item that Pop(nil) would remove.
+func (q *Queue[T]) Peek() (item T, ok bool) {
+	namespace := q.namespaces.next(func(*share[shares[[]T]]) bool { return true })
+	if namespace == nil {
+		return item, false
+	}
+	return namespace.holds.next(func(*share[[]T]) bool { return true }).holds[0], true
+}
+
 // Pop removes the item whose turn it is. If mayStart is not nil, Pop passes over the tenants whose first item it refuses.
 // mayStart must not use the queue.
 func (q *Queue[T]) Pop(mayStart func(Tenant, T) bool) (item T, t Tenant, ok bool) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -20,7 +21,7 @@ const (
 // enterWindow waits until a large write may be sent. The window is the client's limit on the total size of large
 // writes in flight. Call the returned function when the write has ended.
 func (c *Client) enterWindow(ctx context.Context, bytes int, deadline time.Time) (leave func(), _ *Error) {
-	leave = c.window.Enter(ctx, int64(bytes), len(c.routers), deadline)
+	leave = c.window.Enter(ctx, work.Tenant{}, int64(bytes), len(c.routers), deadline)
 	if leave != nil {
 		return leave, nil
 	}
