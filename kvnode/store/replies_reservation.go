@@ -6,8 +6,10 @@ import (
 	"sync"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/request"
 )
 
 // replyReservation is a request's share of the replyBudget. It belongs to the goroutine that currently owns the
@@ -81,6 +83,11 @@ func (r *Request) releaseReservation() {
 // Sent tells the store that the response has been sent, which frees the memory reserved for it. It must be called if
 // AwaitsSent is set. The caller must not use the response afterwards.
 func (r *Request) Sent() { r.releaseReservation() }
+
+// Tenant returns whose turn the response takes on the stream to its router.
+func (r *Request) Tenant() work.Tenant {
+	return work.TenantOf(request.SampleKey(r.Call), r.Call.UserSum)
+}
 
 // opMeter reserves memory for an op on a collection while the op runs. It implements collection.Meter.
 type opMeter struct {

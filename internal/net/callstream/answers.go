@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/net/vtcodec"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -26,8 +27,9 @@ type Answers struct {
 	bytes           int
 	slots           backlog
 	ready           []answer
-	ended           bool // the caller will send no more calls
-	closed          bool // the server will send no more answers
+	turns           work.Queue[answer] // the answers for which an earlier message had no room
+	ended           bool               // the caller will send no more calls
+	closed          bool               // the server will send no more answers
 	err             error
 
 	// Only the goroutine that writes the answers uses the fields below.
@@ -64,6 +66,8 @@ func (a *Answers) SizeOf(call *kvpb.Request) Size {
 type Account interface {
 	// Sent is called once, after the transport has sent the response or the response has been dropped.
 	Sent()
+	// Tenant returns whose response it is. The responses without an account share one turn.
+	Tenant() work.Tenant
 }
 
 func newAnswers(ctx context.Context, s *Serving) *Answers {
@@ -178,6 +182,10 @@ func (a *Answers) push(x answer, callBytes int) {
 func (a *Answers) close() {
 	a.mu.Lock()
 	dropped := a.ready
+	a.turns.Remove(func(x answer) bool {
+		dropped = append(dropped, x)
+		return true
+	})
 	a.ready, a.closed = nil, true
 	a.slots.close()
 	a.mu.Unlock()
@@ -213,49 +221,29 @@ func (a *Answers) signal() {
 func (a *Answers) queued() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.ready)
+	return len(a.ready) + a.turns.Len()
 }
 
 // flush sends all answers that are ready.
 func (a *Answers) flush(to interface{ SendMsg(any) error }) error {
 	var message kvpb.Responses
 	for {
-		a.mu.Lock()
-		a.sender, a.ready = a.ready, a.sender[:0]
-		a.mu.Unlock()
-		if len(a.sender) == 0 {
+		taken := a.nextMessage(&message)
+		if len(taken) == 0 {
 			return nil
 		}
-		for rest := a.sender; len(rest) > 0; {
-			n := fill(&message, rest)
-			if err := to.SendMsg(vtcodec.Charge(&message, a.server.Budget, a.cost(rest[:n]))); err != nil {
-				a.server.Budget.Release(a.cost(rest[n:]))
-				tellAccounts(rest)
-				return err
-			}
-			a.release(rest[:n])
-			tellAccounts(rest[:n])
-			// Let the sent responses be garbage collected. If they stayed referenced, they would hold memory that no
-			// limit accounts for.
-			clear(message.Responses)
-			clear(rest[:n])
-			rest = rest[n:]
+		if err := to.SendMsg(vtcodec.Charge(&message, a.server.Budget, a.cost(taken))); err != nil {
+			tellAccounts(taken)
+			a.close()
+			return err
 		}
+		a.release(taken)
+		tellAccounts(taken)
+		// Let the sent responses be garbage collected. If they stayed referenced, they would hold memory that no
+		// limit accounts for.
+		clear(message.Responses)
+		clear(taken)
 	}
-}
-
-// fill puts as many of the answers into m as fit in one message, and returns their number.
-func fill(m *kvpb.Responses, from []answer) int {
-	m.Responses = m.Responses[:0]
-	size := 0
-	for n, x := range from {
-		if n > 0 && (size+x.bytes > maxAnswerBytes || n == maxAnswers) {
-			return n
-		}
-		m.Responses = append(m.Responses, x.response)
-		size += x.bytes
-	}
-	return len(from)
 }
 
 func (a *Answers) release(sent []answer) {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -29,6 +30,8 @@ func TestAResponseAboveTheMessageSizeFailsOnlyItsCall(t *testing.T) {
 type sentCounter int
 
 func (c *sentCounter) Sent() { *c++ }
+
+func (*sentCounter) Tenant() work.Tenant { return work.Tenant{} }
 
 // breakingSender fails after so many messages.
 type breakingSender int

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -31,6 +32,8 @@ type Call struct {
 	Request  kvpb.Request
 	Deadline time.Time
 	Owner    Owner
+	// Tenant is whose turn the call takes if the queue is long.
+	Tenant work.Tenant
 	// Urgent makes the stream accept the call even under overload, when it refuses other calls with ErrBusy or
 	// ErrSlow. The caller must limit the number of urgent calls itself.
 	Urgent bool

@@ -158,8 +158,8 @@ const (
 	// maxStreamBytes bounds the total size of one stream's running calls and unsent answers.
 	maxStreamBytes = 64 << 20
 	// One message carries at most maxAnswers responses, with a total size of at most maxAnswerBytes. A single larger
-	// response gets a message of its own.
-	maxAnswerBytes = 4 << 20
+	// response gets a message of its own. A response of another tenant waits for the message that is being written.
+	maxAnswerBytes = 256 << 10
 	maxAnswers     = 1024
 )
 

@@ -15,6 +15,7 @@
 //	gRPC windows and pings of a router's clients    config.go (DialOptions, ServerOptions)
 //	the router's own pings; those of a store        router/internal/api/rpc/config.go; internal/net/hop/heartbeat.go
 //	queueing and deadlines; connecting, batching    stream.go; run.go
+//	the order of the tenants in a long queue        turns.go
 //	how long a message waits for more calls         gather.go
 //	when a silent server is probed                  alive.go
 //	the server side; its queue of responses         serve.go; answers.go

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"io"
-	"slices"
 
 	"github.com/miruvor/miruvor/internal/net/vtcodec"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -58,6 +57,9 @@ func (w *localWire) Recv() (*kvpb.Responses, error) {
 		}
 		taken = a.nextMessage(&w.message)
 	}
+	if a.queued() > 0 {
+		a.signal()
+	}
 	copied := &kvpb.Responses{}
 	err := copyMessage(&w.message, copied)
 	a.server.Budget.Release(a.cost(taken))
@@ -66,20 +68,6 @@ func (w *localWire) Recv() (*kvpb.Responses, error) {
 	clear(w.message.Responses)
 	clear(taken)
 	return copied, err
-}
-
-// nextMessage moves queued responses into m, until m is full or the queue is empty. It returns the removed queue
-// entries, so that the caller can release their memory. The returned slice is valid until nextMessage runs again.
-func (a *Answers) nextMessage(m *kvpb.Responses) []answer {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	n := fill(m, a.ready)
-	a.sender = append(a.sender[:0], a.ready[:n]...)
-	a.ready = slices.Delete(a.ready, 0, n)
-	if len(a.ready) > 0 {
-		a.signal()
-	}
-	return a.sender
 }
 
 func copyMessage(from, to vtcodec.Message) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -48,6 +49,8 @@ func withLocalServer(t *testing.T, test func(*testing.T, *localServer)) {
 }
 
 func (s *localServer) Sent() { s.sent++ }
+
+func (*localServer) Tenant() work.Tenant { return work.Tenant{} }
 
 func (s *localServer) answer(r *kvpb.Request, value []byte) {
 	s.answers.RespondFor(s, r.SizeVT(), &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Value: value}}})

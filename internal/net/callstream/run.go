@@ -171,6 +171,7 @@ func (s *Stream) failQueued(calls []*Call) []*Call {
 	}
 	clear(s.queue)
 	s.queue, s.deadBytes = s.queue[:0], 0
+	s.forgetTurns()
 	return calls
 }
 
@@ -198,34 +199,6 @@ func (s *Stream) queued() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.queue)
-}
-
-// nextBatch moves calls from the queue into the message, and reports whether it moved any. The moved calls count as
-// sent from now on, because even a failed write may reach the server.
-func (s *Stream) nextBatch(message *kvpb.Requests) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	message.Requests = message.Requests[:0]
-	size, taken := 0, 0
-	now := time.Now()
-	for _, c := range s.queue {
-		if c.stage != queued {
-			s.deadBytes -= c.memory()
-		} else {
-			full := len(message.Requests) == s.config.MaxBatch || size+c.bytes > s.config.MaxBatchBytes
-			if full && len(message.Requests) > 0 {
-				break
-			}
-			c.stage, c.SentAt = sent, now
-			size += c.bytes
-			message.Requests = append(message.Requests, &c.Request)
-		}
-		taken++
-	}
-	rest := copy(s.queue, s.queue[taken:])
-	clear(s.queue[rest:])
-	s.queue = s.queue[:rest]
-	return len(message.Requests) > 0
 }
 
 // plain removes gRPC's "rpc error: code = ..." prefix.

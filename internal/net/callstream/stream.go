@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/work"
 )
 
 // Stream sends calls to one server. It is safe for concurrent use.
@@ -41,6 +43,10 @@ type Stream struct {
 	// queue for a while, but is never sent. deadBytes is the memory of those dead calls.
 	queue     []*Call
 	deadBytes int
+	// The first inTurns calls of the queue have been added to "turns", because they did not fit one message. Such a call
+	// may be sent before older ones, and then stays in the queue until those have left.
+	turns   work.Queue[*Call]
+	inTurns int
 	// pending holds every incomplete call, by ID. The next two fields summarize it:
 	//   - bytes: the total size of the calls.
 	//   - parked: how many of them are long polls (Call.Parked).
@@ -221,6 +227,7 @@ func (s *Stream) compactQueue() {
 	if s.deadBytes > s.config.MaxInflightBytes/4 {
 		s.queue = slices.DeleteFunc(s.queue, func(c *Call) bool { return c.stage != queued })
 		s.deadBytes = 0
+		s.forgetTurns()
 	}
 }
 
@@ -237,6 +244,7 @@ func (s *Stream) fail(cause, refusal error) {
 	clear(s.pending)
 	clear(s.queue)
 	s.queue = s.queue[:0]
+	s.forgetTurns()
 	s.bytes = 0
 	s.parked = 0
 	s.deadBytes = 0

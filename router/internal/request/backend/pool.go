@@ -71,9 +71,12 @@ func (c Config) validate() error {
 	return nil
 }
 
+// maxBatchBytes is the size of a full Raft entry. A call of another tenant waits for the message that is being written.
+const maxBatchBytes = 1 << 20
+
 // streamConfig returns the configuration of one stream. Streams must not share it, because each has its own Notice.
 func (c Config) streamConfig() callstream.Config {
-	config := callstream.Config{MaxInflight: c.MaxInflight, MaxQueueDelay: c.MaxQueueDelay, Sent: c.Sent}
+	config := callstream.Config{MaxInflight: c.MaxInflight, MaxQueueDelay: c.MaxQueueDelay, MaxBatchBytes: maxBatchBytes, Sent: c.Sent}
 	if c.Notices != nil {
 		config.Notice = c.Notices()
 	}
