@@ -21,7 +21,7 @@ import (
 // StartWait checks no permissions, because one request serves all users that wait for the key. Permissions are
 // checked when a blocking command, such as BLPOP, wakes up and runs again.
 func (d *Dispatcher) StartWait(ctx context.Context, key []byte, seen uint64, respond func(*kvpb.Response)) {
-	owner, bytes := guard.From(ctx).Owner(), waitBytes+len(key)
+	owner, bytes := guard.From(ctx).Sharer(), waitBytes+len(key)
 	if !d.admission.keyWaits.TryAcquire(owner, bytes) {
 		respond(kvpb.ErrorResponse(d.admission.reject(causeKeyWaits, largeRetryMS,
 			"blocked commands wait for as many keys as this router can hold: use fewer keys, or more routers")))

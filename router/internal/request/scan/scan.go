@@ -91,7 +91,7 @@ func (s *Scanner) MayIdle(forLong bool) bool {
 
 // Occupy calls run while holding one of the router's scan slots.
 func (s *Scanner) Occupy(ctx context.Context, run func() error) error {
-	owner := guard.From(ctx).Owner()
+	owner := guard.From(ctx).Sharer()
 	if !s.scans.TryAcquire(owner, 1) {
 		return kvpb.Errorf(kvpb.Reason_REASON_BUSY,
 			"%d scans are in flight, this router's maximum%s: try again later", s.scans.Used(), s.scans.Explain(owner, "scans"))

@@ -55,7 +55,7 @@ type shared struct {
 // Serve runs the watches that a client starts on a stream, until ctx ends, the client closes the
 // stream or the hub stops. ctx must carry a guard.Caller.
 func (h *Hub) Serve(ctx context.Context, stream Stream) error {
-	owner := guard.From(ctx).Owner()
+	owner := guard.From(ctx).Sharer()
 	if d := h.acquireBuffers(owner, streamBytes); d != nil {
 		return kvpb.Error(d)
 	}

@@ -171,7 +171,7 @@ func (w *watch) admit() *kvpb.ErrorDetail {
 	if w.releaseQuota, d = w.caller.OpenWatch("watch"); d != nil {
 		return d
 	}
-	w.owner = w.caller.Owner()
+	w.owner = w.caller.Sharer()
 	if d := w.acquireSlot(len(table.Routes())); d != nil {
 		w.releaseQuota()
 		return d
