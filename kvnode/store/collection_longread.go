@@ -8,53 +8,6 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// longReadSlots lets maxLongReads long reads run at once. The others wait here without a reader or a reservation, so
-// that they delay no other request. It is safe for concurrent use.
-type longReadSlots struct {
-	mu           sync.Mutex
-	running      int
-	waiting      []*Request
-	waitingBytes int64
-}
-
-// serve runs on a reader.
-func (s *longReadSlots) serve(r *Request) {
-	switch acquired, queued := s.acquire(r); {
-	case acquired:
-		jobs := &r.store.readers.jobs
-		r.serveCollection()
-		// All waiting reads try again, because the first may be past its deadline and never take the slot.
-		jobs.post(s.release()...)
-	case !queued:
-		r.releaseView()
-		r.refuse(busy(r.shard(), reservationRetryMs, "too many long reads wait at store %v: send fewer at once", r.store.config.Store))
-	}
-}
-
-func (s *longReadSlots) acquire(r *Request) (acquired, queued bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case s.running < maxLongReads:
-		s.running++
-		return true, false
-	case s.waitingBytes >= r.store.replies.maxQueuedBytes/2: // With the queue for memory, they must not fill a shard.
-		return false, false
-	}
-	r.releaseReservation()
-	s.waiting = append(s.waiting, r)
-	s.waitingBytes += r.queuedBytes()
-	return false, true
-}
-
-func (s *longReadSlots) release() (waiting []*Request) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.running--
-	waiting, s.waiting, s.waitingBytes = s.waiting, nil, 0
-	return waiting
-}
-
 func isOfLongRead(get *kvpb.GetRequest) bool {
 	code := collection.CodeOf(get.Op)
 	return code == collection.LongRead || code == collection.NextPart

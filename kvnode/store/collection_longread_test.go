@@ -84,26 +84,6 @@ func (v iteratedView) Iterate(lower, upper []byte) (engine.Iterator, error) {
 
 var searchInVain = collection.AppendOp(nil, &collection.Op{Code: collection.LLocate, Ints: []int64{0}, Args: [][]byte{[]byte("absent")}})
 
-func TestLongSearchesWaitOnlyForEachOther(t *testing.T) {
-	x := newRigForOps(t, collection.List)
-	var last *pendingCall
-	begun := 0
-	x.handle().view = iteratedView{x.handle().view, func() {
-		switch begun++; {
-		case begun < maxLongReads:
-			x.must(longReadCall(searchInVain))
-		case begun == maxLongReads:
-			last = x.waits(longReadCall(searchInVain))
-			x.mustReply(x.must(write.OpRead([]byte("c"), wholeList)))
-		}
-	}}
-	x.must(longReadCall(searchInVain))
-	if !last.GetGet().GetIsReply() {
-		t.Errorf("the search that waited got %v", last.Response)
-	}
-	x.wantNoRoomInUse()
-}
-
 func TestALongReadThatOutlastsTheLeaseRunsOnce(t *testing.T) {
 	now, runs := shard.Instant(1), 0
 	x := newTxnRig(t, func(c *Config) { c.Leases, c.Boottime = true, func() shard.Instant { return now } })

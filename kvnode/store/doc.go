@@ -62,6 +62,7 @@
 //	when a store answers BUSY                       overload.go, store.go (Submit), inbox.go
 //	fair shares: when writes enter the log          admission*.go
 //	gets and their batches; scans and page limits   reader.go; pages.go, limits.go
+//	which read runs next; how many pages at once    reader_queue.go
 //	a page of many shards; confirming them all      scan_shards.go, scan_merge.go; scan_terms.go
 //	the number of readers                           config.go, kvnode/iowait
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go

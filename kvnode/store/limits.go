@@ -203,6 +203,18 @@ const (
 	largeValueBytes = 64 << 10
 )
 
+// Limits on the turns of reads (reader_queue.go).
+const (
+	// A page is small if it may have at most smallPageRecords records, or at most shortPageBytes.
+	smallPageRecords = 256
+	// sparePages is how many pages of a lane may run beyond its limit, each for a tenant that has no other page running.
+	sparePages = 3
+	// sharedReadsMs is how long after a tenant's last request the others' pages leave a core free.
+	sharedReadsMs = 60_000
+	// leastNotedWaitMs is the shortest wait for a turn that a response reports.
+	leastNotedWaitMs = 5
+)
+
 // Limits on the memory for replies (replies.go).
 const (
 	// freeReplyBytes is the size up to which a reply need not reserve memory. The total memory of such replies is
@@ -210,8 +222,8 @@ const (
 	freeReplyBytes = 1 << 10
 	// smallReplyBytes is the most that one request may reserve in the pool for small replies.
 	smallReplyBytes = 256 << 10
-	// maxLongReads is how many long reads run at once, so that searches cannot occupy all readers.
-	maxLongReads = 2
+	// A tenant with fewer than fewWaitingReplies requests in the queue for memory is not refused because others fill that.
+	fewWaitingReplies = 16
 	// heldReplyMs is how long the reply of a long read waits for the request for its next part.
 	heldReplyMs = 3000
 	// maxReservationWaitMs is how long a request may wait for memory for its reply before it is refused. In this

@@ -18,9 +18,8 @@ import (
 // readers is the pool of goroutines that read from the engine. Once Raft allows a read, the worker takes a reference
 // to the replica's data, and queues the read for this pool.
 type readers struct {
-	jobs mailbox[*Request]
+	jobs *readQueue
 	disk *iowait.Detector
-	long longReadSlots
 	// steps lets the disk watchdog see the progress of each reader goroutine.
 	steps []watchdog.Step
 }
@@ -28,42 +27,16 @@ type readers struct {
 func (p *readers) run(ctx context.Context, step *watchdog.Step) {
 	var batch []*Request
 	for p.jobs.signal.wait(ctx) {
-		batch = p.nextBatch(batch)
-		p.serve(batch, step)
+		batch = p.runOnce(batch, step)
 	}
 }
 
-// nextBatch moves the oldest queued reads into the given buffer. If the queue is not empty afterwards, it wakes
-// another reader goroutine.
-//
-// A slow read, such as a page of a scan, may take as long as thousands of gets. So a batch has at most one slow read,
-// and the gets run before it.
-func (p *readers) nextBatch(empty []*Request) []*Request {
-	clear(empty)
-	taken, page := empty[:0], (*Request)(nil)
-	m := &p.jobs
-	m.mu.Lock()
-	rest, most := m.items[:0], p.disk.BatchSize(len(m.items), maxReadBatch)
-	for _, r := range m.items {
-		switch {
-		case r.isPage() && page == nil:
-			page = r
-		case r.isPage(), len(taken) == most:
-			rest = append(rest, r)
-		default:
-			taken = append(taken, r)
-		}
-	}
-	clear(m.items[len(rest):])
-	m.items = rest
-	m.mu.Unlock()
-	if len(rest) > 0 {
-		m.signal.notify()
-	}
-	if page != nil {
-		taken = append(taken, page)
-	}
-	return taken
+// runOnce serves one batch, and returns the buffer that has held it.
+func (p *readers) runOnce(buffer []*Request, step *watchdog.Step) []*Request {
+	batch, turn := p.jobs.next(buffer, func(waiting int) int { return p.disk.BatchSize(waiting, maxReadBatch) })
+	p.serve(batch, step)
+	p.jobs.end(turn)
+	return batch
 }
 
 // serve answers reads. Adjacent gets of one space share an engine call. Reads past their
@@ -93,9 +66,6 @@ func (p *readers) serve(batch []*Request, step *watchdog.Step) {
 			p.disk.Measure(batch[0].serveMergedPage)
 		case batch[0].txnRead != nil:
 			p.disk.Measure(batch[0].serveTxnRead)
-		case batch[0].long && collection.CodeOf(batch[0].Call.GetGet().GetOp()) == collection.LongRead:
-			r := batch[0]
-			p.disk.Measure(func() { p.long.serve(r) })
 		case batch[0].readsCollection():
 			p.disk.Measure(batch[0].serveCollection)
 		case batch[0].Call.GetCounters() != nil:

@@ -1,13 +1,13 @@
 package store
 
 import (
-	"slices"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/request"
@@ -26,12 +26,13 @@ import (
 //     write has already taken effect by then. It can overdraw the budget if the data has grown since the proposal.
 //
 // The budget has two pools: a quarter for small replies, and the rest for large ones. A small reply queues only if
-// its own pool is full, so it normally does not wait behind large replies.
+// its own pool is full, so it normally does not wait behind large replies. The last eighth of that pool is for replies of
+// up to budget.FreeBytes.
 //
 // Invariants:
 //
 //   - A waiting request has no reservation, so the requests that have one can always finish.
-//   - The queue is served in order, and a new request reserves nothing in the large pool while others wait.
+//   - Tenants take turns in the queue, and a new request reserves nothing in the large pool while others wait.
 //   - A request that needs more than the large pool gets all of it, and so runs alone.
 //
 // It is safe for concurrent use.
@@ -52,7 +53,7 @@ type replyBudget struct {
 	// large is the number of bytes that are reserved in the memory pool for large replies.
 	large int
 	// queue has the requests that wait for a reservation, and queuedBytes is their total size.
-	queue       []*Request
+	queue       work.Queue[*Request]
 	queuedBytes int64
 	// closed says that the store is stopping, so no request may wait.
 	closed bool
@@ -83,11 +84,18 @@ func (b *replyBudget) tryGrow(r *replyReservation, bytes int) bool {
 	if r.local && bytes > largeValueBytes {
 		return false
 	}
-	if r.large == 0 && bytes <= smallReplyBytes && b.small.TryAcquire(bytes-r.small) {
+	if r.large == 0 && b.tryGrowSmall(r, bytes) {
 		r.small = bytes
 		return true
 	}
 	return !r.local && b.tryGrowLarge(r, min(bytes, b.maxLarge), b.maxLarge)
+}
+
+func (b *replyBudget) tryGrowSmall(r *replyReservation, bytes int) bool {
+	if bytes <= budget.FreeBytes {
+		return b.small.TryAcquire(bytes - r.small)
+	}
+	return bytes <= smallReplyBytes && b.small.TryAcquireSparing(bytes-r.small)
 }
 
 // tryGrowLarge enlarges a reservation in the pool for large replies to the given size. It fails if the pool's usage
@@ -99,7 +107,7 @@ func (b *replyBudget) tryGrowLarge(r *replyReservation, bytes, limit int) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if (r.large == 0 && len(b.queue) > 0) || b.large-r.large+bytes > limit {
+	if (r.large == 0 && b.queue.Len() > 0) || b.large-r.large+bytes > limit {
 		return false
 	}
 	b.large += bytes - r.large
@@ -130,8 +138,9 @@ func (b *replyBudget) resize(r *replyReservation, bytes int) {
 // wait queues a request until the memory that it needs for its reply is free. It refuses the request if the queue is
 // full. A read keeps its view of the engine while it waits.
 func (b *replyBudget) wait(r *Request) {
+	now := r.store.config.Raft.Elapsed()
+	r.queuedMs = now
 	if r.reservation.untilMs == 0 {
-		now := r.store.config.Raft.Elapsed()
 		r.reservation.untilMs = now + maxReservationWaitMs
 		if r.deadline > now {
 			r.reservation.untilMs = min(r.reservation.untilMs, now+(r.deadline-now)/2)
@@ -143,42 +152,51 @@ func (b *replyBudget) wait(r *Request) {
 }
 
 // enqueue releases the memory that a request has reserved, and queues the request to wait for more. It fails if the
-// queue is full or closed. A request that already held memory in the pool for large replies goes to the front, so
-// that it does not lose its place.
+// queue is full or closed. A request that already held memory in the pool for large replies goes ahead of its
+// tenant's others, so that it does not lose its place.
 func (b *replyBudget) enqueue(r *Request) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed || b.queuedBytes >= b.maxQueuedBytes {
+	if b.closed || !b.hasPlaceFor(r.tenant) {
 		return false
 	}
-	at := len(b.queue)
 	if r.reservation.large > 0 {
-		at = 0
+		b.queue.PushFront(r.tenant, r)
+	} else {
+		b.queue.Push(r.tenant, r)
 	}
 	b.small.Release(r.reservation.small)
 	b.large -= r.reservation.large
 	r.reservation.small, r.reservation.large = 0, 0
-	b.queue = slices.Insert(b.queue, at, r)
 	b.queuedBytes += r.queuedBytes()
 	b.grant()
 	return true
+}
+
+// hasPlaceFor lets a tenant with few waiting requests exceed the queue's limit by a quarter, if others have filled it.
+func (b *replyBudget) hasPlaceFor(t work.Tenant) bool {
+	if b.queuedBytes < b.maxQueuedBytes {
+		return true
+	}
+	return b.queue.Waiting(t) < min(fewWaitingReplies, b.queue.Len()) && b.queuedBytes < b.maxQueuedBytes+b.maxQueuedBytes/4
 }
 
 // queuedBytes returns how much the request counts towards maxQueuedBytes while it waits for memory. That is normally
 // r.bytes. A watch's request has r.bytes set to zero but still takes memory, so it counts as requestOverhead.
 func (r *Request) queuedBytes() int64 { return max(r.bytes, requestOverhead) }
 
-// grant reserves memory for the waiting requests in order, and resumes them. It stops at the first request that does
+// grant reserves memory for the waiting requests in turn, and resumes them. It stops at the first request that does
 // not fit in the pool for large replies. The caller holds mu.
 func (b *replyBudget) grant() {
-	for len(b.queue) > 0 {
-		r := b.queue[0]
+	for b.queue.Len() > 0 {
+		r, _ := b.queue.Peek()
 		bytes := min(r.reservation.target, b.maxLarge)
 		if b.large+bytes > b.maxLarge {
 			return
 		}
-		b.queue[0] = nil
-		b.queue = b.queue[1:]
+		b.queue.Pop(nil)
+		r.noteTurn(&b.queue, r.store.config.Raft.Elapsed())
+		b.queue.Charge(r.tenant, work.Request+work.Bytes(bytes))
 		b.queuedBytes -= r.queuedBytes()
 		b.large += bytes
 		r.reservation.large = bytes
@@ -236,7 +254,7 @@ func (b *replyBudget) close() {
 func (b *replyBudget) remove(matches func(*Request) bool) (removed []*Request) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.queue = slices.DeleteFunc(b.queue, func(r *Request) bool {
+	b.queue.Remove(func(r *Request) bool {
 		if !matches(r) {
 			return false
 		}
@@ -267,5 +285,5 @@ func (b *replyBudget) used() int64 {
 func (b *replyBudget) waiters() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return len(b.queue)
+	return b.queue.Len()
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
-	"github.com/miruvor/miruvor/shard/request"
 )
 
 // replyReservation is a request's share of the replyBudget. It belongs to the goroutine that currently owns the
@@ -85,9 +84,7 @@ func (r *Request) releaseReservation() {
 func (r *Request) Sent() { r.releaseReservation() }
 
 // Tenant returns whose turn the response takes on the stream to its router.
-func (r *Request) Tenant() work.Tenant {
-	return work.TenantOf(request.SampleKey(r.Call), r.Call.UserSum)
-}
+func (r *Request) Tenant() work.Tenant { return r.tenant }
 
 // opMeter reserves memory for an op on a collection while the op runs. It implements collection.Meter.
 type opMeter struct {

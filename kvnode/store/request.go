@@ -71,12 +71,15 @@ type Request struct {
 	// syncs wait for. Transaction steps such as TxnPrepare do not use the flag, because syncs always wait for them.
 	expected bool
 	// long marks a read that has turned out to need a large part of a collection. Like a page of a scan, such a read
-	// runs after the quick reads in its batch (see isPage).
+	// takes a turn in the [readQueue].
 	long bool
 	// sawExpired is set once a read has met an expired record. Under SyncAlways, the read then waits until all writes
 	// of the shard are synced, not just the writes to its own keys. Any write advances the shard's time, and so may
 	// have caused the expiry.
-	sawExpired  bool
+	sawExpired bool
+	// lane is where the read has last waited for a reader. queuedMs is when it began to wait there, or for memory.
+	lane        readLane
+	queuedMs    uint64
 	reservation replyReservation
 	// A long read must call reader.Advance repeatedly, to show the disk watchdog that the read is making progress.
 	// Otherwise the watchdog would conclude that the disk hangs.
@@ -135,6 +138,9 @@ func (r *Request) send(response *kvpb.Response) {
 		r.noteFrozen(response)
 	}
 	r.reportCost(response)
+	if r.lane != noLane {
+		r.store.readers.jobs.charge(r, response)
+	}
 	r.leaveTenant()
 	r.store.inFlight.Add(-r.bytes)
 	if r.replica != nil {

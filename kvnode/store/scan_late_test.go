@@ -15,7 +15,7 @@ func (x *txnRig) wantLatePage(change func(), want string) {
 	x.t.Helper()
 	p := x.submit(mergedCall(&kvpb.ScanPageRequest{}, 2))
 	x.driver.Work(0)
-	confirmed := x.readers.jobs.drain(nil)
+	confirmed := x.readers.jobs.drain()
 	if len(confirmed) != 1 {
 		x.t.Fatalf("%d reads are confirmed", len(confirmed))
 	}

@@ -57,7 +57,7 @@ func (h StepDriver) Record() bool {
 // Read runs one turn of a reader. If the readers have no work, it runs one turn of the journal reader.
 func (h StepDriver) Read() bool {
 	p := h.s.readers
-	return runIfSignaled(p.jobs.signal, func() { p.serve(p.nextBatch(nil), &p.steps[0]) }) ||
+	return runIfSignaled(p.jobs.signal, func() { p.runOnce(nil, &p.steps[0]) }) ||
 		runIfSignaled(h.s.journal.requests.signal, h.s.journal.runOnce)
 }
 

@@ -179,7 +179,7 @@ func Open(c Config) (*Store, error) {
 	s.Kept = &KeptCopies{store: s}
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
-	s.readers = &readers{jobs: newMailbox[*Request](), steps: make([]watchdog.Step, c.Readers)}
+	s.readers = &readers{jobs: newReadQueue(&s.config), steps: make([]watchdog.Step, c.Readers)}
 	s.LocalReads = newLocalReads(s)
 	s.replies = newReplyBudget(&s.config)
 	for i := range c.Workers {
@@ -239,6 +239,9 @@ func (s *Store) Submit(requests ...*Request) {
 		if !r.enterInFlight() && !r.useReserve() {
 			r.refuse(busy(r.shard(), 20, "store %v has %d MiB of unanswered requests", s.config.Store, s.config.MaxInFlightBytes>>20))
 			continue
+		}
+		if r.hasTenant {
+			s.readers.jobs.noteTenant(r.tenant, now)
 		}
 		w := s.workerOf(r.shard()).index
 		if s.workers[w].turn.Hangs() {
@@ -364,7 +367,7 @@ func (s *Store) release() {
 	s.Verifier.close()
 	s.spiller.removeFiles()
 	s.responseSyncer.close()
-	for _, r := range s.readers.jobs.drain(nil) {
+	for _, r := range s.readers.jobs.drain() {
 		r.releaseView()
 		r.refuse(s.shuttingDown(r.shard()))
 	}
