@@ -17,6 +17,7 @@ type admission struct {
 	requests, bytes budget.Budget
 	waiting         budget.Budget // counts the requests that wait, as in a backoff or for a quota
 	renewals        budget.Budget // counts the renewals that pass the other limits (renewal.go)
+	shares          shares
 	keyWaits        budget.Shared // bounds the memory of requests that wait for a key to change (StartWait)
 	queueOf         func(context.Context) *budget.Budget
 	rejected        *prometheus.CounterVec
@@ -45,13 +46,28 @@ const (
 
 // acquire admits or rejects a request. For an admitted request, the caller must later call a.release.
 func (a *admission) acquire(bytes int, largeWrite bool) *kvpb.ErrorDetail {
+	if full := a.tryAcquire(bytes, largeWrite); full != "" {
+		return a.refuse(full, largeWrite)
+	}
+	return nil
+}
+
+// tryAcquire returns the limit that has no room, or "" if it has admitted the request.
+func (a *admission) tryAcquire(bytes int, largeWrite bool) (full Cause) {
 	if !a.requests.TryAcquire(1) {
+		return causeRequests
+	}
+	if !a.acquireBytes(bytes, largeWrite) {
+		a.requests.Release(1)
+		return causeBytes
+	}
+	return ""
+}
+
+func (a *admission) refuse(full Cause, largeWrite bool) *kvpb.ErrorDetail {
+	if full == causeRequests {
 		return a.reject(causeRequests, retryMS, "this router has %d requests in flight, its maximum: send less at once", a.requests.Max)
 	}
-	if a.acquireBytes(bytes, largeWrite) {
-		return nil
-	}
-	a.requests.Release(1)
 	if largeWrite {
 		return a.reject(causeBytes, largeRetryMS, "requests in flight on this router leave no room for a large write in %d MiB, its maximum%s: send less at once",
 			a.bytes.Limit()>>20, a.bytes.Explain())
@@ -90,13 +106,30 @@ func (a *admission) release(bytes int) {
 // If "must" is true, the request is never refused. Callers set it for a write with an unknown outcome, and for a
 // request that releases locks or evicts keys.
 func (a *admission) beginWait(ctx context.Context, must bool) *kvpb.ErrorDetail {
-	if join(&a.waiting, must) {
-		if queue := a.queueOf(ctx); queue == nil || join(queue, must) {
-			return nil
-		}
-		a.waiting.Release(1)
+	if a.tryBeginWait(ctx, must) {
+		return nil
 	}
 	return a.reject(causeWaiting, SlowRetryMS, "too many requests wait for a quota, or for shards that do not answer: send less at once")
+}
+
+func (a *admission) tryBeginWait(ctx context.Context, must bool) bool {
+	if !join(&a.waiting, must) {
+		return false
+	}
+	if queue := a.queueOf(ctx); queue != nil && !join(queue, must) {
+		a.waiting.Release(1)
+		return false
+	}
+	return true
+}
+
+// joinWaiting is [admission.beginWait] for a flight, which may wait in its tenant's share.
+func (f *flight) joinWaiting(must bool) *kvpb.ErrorDetail {
+	a := &f.dispatcher.admission
+	if a.tryBeginWait(f.ctx, must) {
+		return nil
+	}
+	return a.beginWait(f.ctx, f.takeShare())
 }
 
 // endWait stops counting a request towards the limit on waiting requests. Call it once for each successful beginWait.

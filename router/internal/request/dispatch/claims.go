@@ -34,7 +34,7 @@ func (f *flight) attemptAfterClaims() {
 		return
 	}
 	if !f.waiting {
-		if busy := f.dispatcher.admission.beginWait(f.ctx, false); busy != nil {
+		if busy := f.joinWaiting(false); busy != nil {
 			f.fail(busy)
 			return
 		}

@@ -140,6 +140,7 @@ func New(c Config) *Dispatcher {
 			bytes:    budget.Budget{Max: c.MaxInflightBytes},
 			waiting:  budget.Budget{Max: int64(c.MaxInflight)},
 			renewals: budget.Budget{Max: int64(max(1, c.MaxInflight/renewalPart))},
+			shares:   shares{reserve: budget.Budget{Max: int64(c.MaxInflight / sharePart)}},
 			keyWaits: budget.Shared{Max: maxWaitBytes},
 			queueOf:  c.QueueOf,
 		},
@@ -245,6 +246,10 @@ func (d *Dispatcher) launch(f *flight) {
 	denied := f.authorize(guard.NoWait)
 	mustWait := denied == guard.ErrMustWait
 	if denied == nil || mustWait {
+		if user, isClient := f.caller.User(); isClient {
+			f.userSum = sumOfUser(user)
+		}
+		f.findTenant()
 		denied = d.admit(f)
 	}
 	if denied != nil {
@@ -252,9 +257,7 @@ func (d *Dispatcher) launch(f *flight) {
 		return
 	}
 	f.admitted = true
-	if user, isClient := f.caller.User(); isClient {
-		f.userSum = sumOfUser(user)
-	}
+	d.admission.shares.of(f.tenant).Add(1)
 	f.caller.NoteRequest(f.req, d.countShards())
 	if mustWait {
 		f.beginQuotaWait()
@@ -271,14 +274,20 @@ func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
 		d.admission.force(f.memory)
 		return nil
 	}
-	return d.admission.acquire(f.memory, f.isLargeWrite())
+	if full := d.admission.tryAcquire(f.memory, f.isLargeWrite()); full != "" && !f.admitInShare() {
+		return d.admission.refuse(full, f.isLargeWrite())
+	}
+	return nil
 }
 
 func (d *Dispatcher) release(f *flight) {
 	f.reservation.Settle()
 	f.hold.Release()
+	if f.reserved != nil {
+		f.reserved.Release(1)
+	}
 	if f.admitted {
-		f.returnReserve()
+		d.admission.shares.of(f.tenant).Add(-1)
 		d.admission.release(f.memory)
 	}
 	if f.waiting {

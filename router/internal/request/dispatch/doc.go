@@ -37,6 +37,7 @@
 //	when a snapshot's store counts as lost         cut.go
 //	when the router answers BUSY                   admission.go
 //	writes that wait for a quota or for eviction   quota.go
+//	who is spared BUSY in another's overload       shares.go
 //	the reserve for renewals of leases and locks   renewal.go
 //	writes that wait for the claim of a script     claims.go
 //	memory for large reads; for large writes       largevalues.go; largewrites.go

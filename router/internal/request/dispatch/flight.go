@@ -6,9 +6,11 @@ import (
 	"math"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/session"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/parts"
@@ -62,6 +64,7 @@ type flight struct {
 	reservation *guard.Reservation // the storage quota that is reserved for the write
 	hold        guard.Hold         // delays the removal of the caller's namespace until the request has ended
 	admitted    bool
+	tenant      work.Tenant
 	keys        int32 // the number of keys in the request, at least 1; equal to load.CountKeys
 
 	attempts retry.Attempts
@@ -71,8 +74,10 @@ type flight struct {
 	// metLock is set once a transaction's lock or a gate has refused an attempt.
 	metLock bool
 	// urgent is set if the request releases locks. Such a request bypasses the limits on requests in flight, because
-	// the requests that wait for those locks may have used up the limits (X8). So may a renewal (renewal.go).
-	urgent bool
+	// the requests that wait for those locks may have used up the limits (X8). So may a renewal (renewal.go), or a request in
+	// its tenant's share (shares.go), which then holds one slot of "reserved".
+	urgent   bool
+	reserved *budget.Budget
 	// routerWrite holds the sequence number by which shards deduplicate the write's retries. It comes from the
 	// router's own session, and is set only if the client has no session.
 	routerWrite *session.Write
@@ -200,13 +205,18 @@ func (f *flight) send(table *routes.Table) {
 func (f *flight) queue(table *routes.Table, c *callstream.Call) {
 	a := &f.attempts
 	c.Deadline, c.Owner = f.attemptDeadline(), f
-	c.Urgent, c.Parked = f.urgent, a.Kind == retry.KeyWait
+	c.Tenant, c.Urgent, c.Parked = f.tenant, f.urgent, a.Kind == retry.KeyWait
 	d := f.dispatcher
 	spaced := d.writeInterval.length > 0 && f.followsWriteInterval()
 	if spaced {
 		c.Delay = d.writeInterval.length
 	}
-	if err := d.pool.Send(a.Store, table.Addr(a.Store), c); err != nil {
+	err := d.pool.Send(a.Store, table.Addr(a.Store), c)
+	if (errors.Is(err, callstream.ErrBusy) || errors.Is(err, callstream.ErrSlow)) && f.takeShare() {
+		c.Urgent = true
+		err = d.pool.Send(a.Store, table.Addr(a.Store), c)
+	}
+	if err != nil {
 		f.handleUnsent(err)
 	} else if spaced {
 		d.writeInterval.add()
@@ -370,7 +380,7 @@ func (f *flight) backOff(wait time.Duration) {
 		// If this request releases locks or evicts keys, let it back off even if too many requests are already
 		// waiting. Those requests may be waiting for exactly this one.
 		frees := f.urgent || f.req.GetEvict() != nil
-		if d := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil || frees); d != nil {
+		if d := f.joinWaiting(f.attempts.Doubt != nil || frees); d != nil {
 			f.fail(d)
 			return
 		}

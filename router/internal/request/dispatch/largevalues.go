@@ -45,7 +45,7 @@ func (f *flight) valueOmitted(r *kvpb.Response) bool {
 func (f *flight) reserve(length uint64) {
 	f.attempts.LastErr = f.detail(kvpb.Reason_REASON_BUSY, "the value has %d KiB, and is queued behind other large values: read fewer at once", length>>10)
 	large := f.dispatcher.largeValues
-	f.releaseMemory = large.window.Enter(f.ctx, int64(length), 1, f.deadline)
+	f.releaseMemory = large.window.Enter(f.ctx, f.tenant, int64(length), 1, f.deadline)
 	if f.releaseMemory == nil && f.ctx.Err() == nil {
 		f.fail(f.attempts.LastErr)
 		return

@@ -29,7 +29,7 @@ func (f *flight) attemptInWindow(bytes int64) {
 		return
 	}
 	go func() { // the new goroutine owns f from here on
-		if leave := d.largeWrites.Enter(f.ctx, bytes, stores, f.deadline); leave != nil {
+		if leave := d.largeWrites.Enter(f.ctx, f.tenant, bytes, stores, f.deadline); leave != nil {
 			f.holdRoom(leave)
 		} else if f.ctx.Err() == nil {
 			f.fail(d.admission.reject(causeLargeWrites, largeRetryMS,

@@ -10,6 +10,15 @@ const maxRetryTime = 10 * time.Minute
 // size.
 const opBytes = 256
 
+// The reserve for the tenants that have not caused an overload (shares.go).
+const (
+	// sharePart is the part of Config.MaxInflight by which their requests may exceed it.
+	sharePart = 8
+	// maxShareBytes is the size up to which these may also exceed Config.MaxInflightBytes.
+	maxShareBytes  = 8 << 10
+	tenantCounters = 1 << 14
+)
+
 // How long a rejected client should wait.
 const (
 	retryMS = 10

@@ -29,13 +29,10 @@ func (f *flight) isRenewal() bool {
 
 // takeReserve makes the flight urgent, if it is a renewal that may be.
 func (f *flight) takeReserve() bool {
-	f.urgent = f.isRenewal() && f.caller.MayRenew() && f.dispatcher.admission.renewals.TryAcquire(1)
-	return f.urgent
-}
-
-// returnReserve is for a flight that Dispatcher.admit has admitted.
-func (f *flight) returnReserve() {
+	renewals := &f.dispatcher.admission.renewals
+	f.urgent = f.isRenewal() && f.caller.MayRenew() && renewals.TryAcquire(1)
 	if f.urgent {
-		f.dispatcher.admission.renewals.Release(1)
+		f.reserved = renewals
 	}
+	return f.urgent
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// getQueue combines simultaneous Get requests, such as those of a pipeline, into one Fetch request for each shard.
+// getQueue combines simultaneous Get requests, such as those of a pipeline, into one Fetch request for each shard and tenant.
 //
 // Each Get keeps its own permissions, quotas, metrics and deadline. Only its first attempt is shared. The Fetch is
 // sent after all its Gets have arrived, so each Get is linearizable.
@@ -31,8 +31,14 @@ type getQueue struct {
 	pausedUntil atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
-	byRoute map[*routes.Route][]*flight // the queued gets; nil unless a goroutine is about to send them
+	byGroup map[getGroup][]*flight // the queued gets; nil unless a goroutine is about to send them
 	count   int
+}
+
+// getGroup names the gets that may share a Fetch. A slow key thus delays only its own tenant, and the store knows whose work it is.
+type getGroup struct {
+	route  *routes.Route
+	tenant work.Tenant
 }
 
 // add queues a get, so that its first attempt is combined with other gets into one Fetch request. If it returns true,
@@ -47,11 +53,12 @@ func (q *getQueue) add(f *flight, table *routes.Table) bool {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.byRoute == nil {
-		q.byRoute = map[*routes.Route][]*flight{}
+	if q.byGroup == nil {
+		q.byGroup = map[getGroup][]*flight{}
 		go q.sendAll(f.dispatcher)
 	}
-	q.byRoute[f.attempts.Route] = append(q.byRoute[f.attempts.Route], f)
+	group := getGroup{f.attempts.Route, f.tenant}
+	q.byGroup[group] = append(q.byGroup[group], f)
 	q.count++
 	return true
 }
@@ -65,10 +72,10 @@ func (f *flight) mayShareFetch() bool {
 func (q *getQueue) sendAll(d *Dispatcher) {
 	callstream.Gather(q.length)
 	q.mu.Lock()
-	byRoute := q.byRoute
-	q.byRoute, q.count = nil, 0
+	byGroup := q.byGroup
+	q.byGroup, q.count = nil, 0
 	q.mu.Unlock()
-	for _, all := range byRoute {
+	for _, all := range byGroup {
 		for gets := range slices.Chunk(all, maxSharedGets) {
 			if len(gets) == 1 {
 				gets[0].sendAlone()
@@ -100,6 +107,7 @@ func (s *sharedFetch) send() {
 	}
 	d, c, a := s.dispatcher, &s.call, &s.gets[0].attempts
 	c.Request.Target, c.Request.Call = a.Route.Target, &kvpb.Request_Fetch{Fetch: fetch}
+	c.Tenant, c.Request.UserSum = s.gets[0].tenant, s.gets[0].tenant.User
 	c.Deadline, c.Owner = time.Now().Add(sharedFetchTime), s
 	if err := d.pool.Send(a.Store, d.cache.Table().Addr(a.Store), c); err != nil {
 		s.fail()

@@ -187,3 +187,26 @@ func TestGetsGoAloneAfterAFetchThatDidNotServeThem(t *testing.T) {
 		})
 	}
 }
+
+func TestGetsOfDifferentTenantsShareNoFetch(t *testing.T) {
+	withBurst(t, func(t *testing.T, b *burst) {
+		b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			keys := r.GetFetch().GetKeys()
+			for _, key := range keys {
+				if work.TenantOf(key, 0) != work.TenantOf(keys[0], 0) {
+					t.Errorf("%s is fetched with %s", key, keys[0])
+				}
+			}
+			return nil, false
+		})
+		var answered sync.WaitGroup
+		for i := range burstKeys {
+			get := &kvpb.GetRequest{Key: fmt.Appendf(nil, "{__ns:n%d__}0:%d", i%10, i)}
+			answered.Add(1)
+			b.dispatcher.Start(b.ctx, &kvpb.Request{Call: &kvpb.Request_Get{Get: get}}, time.Now().Add(5*time.Second), func(*kvpb.Response) { answered.Done() })
+		}
+		if answered.Wait(); b.fetched.Load() == 0 {
+			t.Error("no gets have shared a fetch")
+		}
+	})
+}

@@ -148,7 +148,7 @@ func (x *transaction) beginPause() bool {
 	if f.waiting {
 		return true
 	}
-	if d := f.dispatcher.admission.beginWait(f.ctx, x.machine.InDoubt()); d != nil {
+	if d := f.joinWaiting(x.machine.InDoubt()); d != nil {
 		x.machine.GiveUp(d)
 		return false
 	}

@@ -136,6 +136,7 @@ func (r *run) startSteps(steps []*transact.Step) {
 		step := d.newStep(r.ctx, s, r.endStep)
 		if r.txn != nil {
 			r.txn.shareWindow(step)
+			step.tenant = r.txn.flight.tenant
 			step.freezeID, step.userSum = r.txn.options.FreezeID, r.txn.flight.userSum
 		}
 		if request.NeedsSync(s.Request) {
