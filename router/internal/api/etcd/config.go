@@ -123,8 +123,10 @@ const (
 
 // The limits of one tenant (space_shares.go).
 const (
-	// An etcd has at most 1/inflightPart of Config.MaxInflight under way. Each inflightBytes count as a further request.
-	inflightPart, inflightBytes = 16, 16 << 10
+	// An etcd has at most Config.MaxInflight requests under way. Each inflightBytes count as a further request.
+	inflightBytes = 1 << 10
+	// Its renewals may have 1/renewingPart as many beside them.
+	renewingPart = 64
 	// maxScanPages bounds the full pages that an etcd scans at once. Shorter ones count in proportion.
 	maxScanPages = 8
 	// A tenant with at most 1/littlePart of Config.UnreadResponses is neither refused nor disconnected for a shortage.

@@ -33,9 +33,8 @@ type shares struct {
 }
 
 func (s *shares) init(maxInflight int) {
-	requests := max(1, maxInflight/inflightPart)
-	renewals := semaphore.NewWeighted(int64(max(1, requests/4)))
-	s.requests, s.scans = newWindow(requests, renewals), newWindow(maxScanPages*maxPageKeys, renewals)
+	renewals := semaphore.NewWeighted(int64(max(1, maxInflight/renewingPart)))
+	s.requests, s.scans = newWindow(maxInflight, renewals), newWindow(maxScanPages*maxPageKeys, renewals)
 	s.callLock, s.lock = make(chan struct{}, 1), make(chan struct{}, 1)
 }
 
@@ -47,7 +46,7 @@ func (s *Server) sharesOf(ctx context.Context) *shares {
 	return &s.spaces.strangers
 }
 
-// window makes a tenant's surplus requests wait in order of arrival, where the dispatcher would refuse those of all tenants.
+// window makes a tenant's surplus requests wait in order of arrival, where the dispatcher would refuse them.
 type window struct {
 	room *semaphore.Weighted
 	size int
