@@ -172,7 +172,7 @@ func (r *Runner) defaultTimeout() time.Duration { return 2 * r.config.RetryTime 
 // admit counts a new job in the scheduler, and returns an error if there are too many jobs. The job is counted even
 // then, so the caller must always end it with Runner.finish.
 func (r *Runner) admit(j *Job) (err error) {
-	j.user, err = r.scheduler.Admit(j.User)
+	j.user, err = r.scheduler.Admit(j.Namespace, j.User)
 	return err
 }
 

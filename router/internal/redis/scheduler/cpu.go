@@ -6,13 +6,15 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/work"
 )
 
 // cpu hands out slices of CPU time to long-running jobs (X27). The type is safe for concurrent use.
 //
-// At most maxSlices such jobs compute at the same time, which leaves a quarter of the cores to other commands. Users
-// take turns. Among the jobs of one user, the job that has computed least goes first, so an endless script does not
-// delay the user's shorter ones.
+// At most maxSlices such jobs compute at the same time, which leaves a quarter of the cores to other commands.
+// Namespaces take turns, and so do the users within one. Among the jobs of one user, the job that has computed least goes
+// first, so an endless script does not delay the user's shorter ones.
 //
 // A router with a single core cannot set cores aside. Instead, each slice is followed by a pause of a third of its
 // length, in which Go polls the network and runs other goroutines.
@@ -28,8 +30,8 @@ type cpu struct {
 	// slicesInUse counts the slices that jobs currently hold. On a single core, a slice is followed by a pause for
 	// other goroutines, and stays counted until that pause ends.
 	slicesInUse int
-	// users holds the users whose jobs are waiting for CPU time. The first user gets the next time slice.
-	users []*User
+	// users holds the users whose jobs are waiting for CPU time.
+	users work.Queue[*User]
 	// sincePause is how much CPU time jobs have been given since they last paused to let other goroutines run. Only a
 	// router with one core makes such pauses.
 	sincePause time.Duration
@@ -66,7 +68,7 @@ func (c *cpu) acquireOrEnqueue(p *Pacer) (acquired bool) {
 	}
 	p.granted = make(chan struct{})
 	if len(p.user.waiting) == 0 {
-		c.users = append(c.users, p.user)
+		c.users.Push(p.user.tenant, p.user)
 	}
 	p.user.waiting = append(p.user.waiting, p)
 	return false
@@ -79,27 +81,22 @@ func (c *cpu) withdraw(p *Pacer) bool {
 	if !slices.Contains(p.user.waiting, p) {
 		return false
 	}
-	c.dequeue(p)
+	p.user.dequeue(p)
+	if len(p.user.waiting) == 0 {
+		c.users.Remove(func(u *User) bool { return u == p.user })
+	}
 	return true
 }
 
-// The caller holds c.mu.
-func (c *cpu) dequeue(p *Pacer) {
-	u := p.user
+// The caller holds cpu.mu.
+func (u *User) dequeue(p *Pacer) {
 	u.waiting = slices.DeleteFunc(u.waiting, func(other *Pacer) bool { return other == p })
-	if len(u.waiting) == 0 {
-		c.users = slices.DeleteFunc(c.users, func(other *User) bool { return other == u })
-	}
 }
 
-// release ends a slice, which one of u's jobs has held for the given duration. If u has other jobs waiting, u goes to
-// the back of the queue, so that other users get their turn.
-func (c *cpu) release(u *User, held time.Duration) {
+// release ends a slice, which a job has held for the given duration.
+func (c *cpu) release(held time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if i := slices.Index(c.users, u); i >= 0 {
-		c.users = append(slices.Delete(c.users, i, i+1), u)
-	}
 	c.sincePause += held
 	if !c.singleCore || c.sincePause < sliceTime {
 		c.grantNext()
@@ -116,13 +113,16 @@ func (c *cpu) release(u *User, held time.Duration) {
 
 // grantNext passes a released slice to the next waiting job, or frees the slice if no job waits. The caller holds c.mu.
 func (c *cpu) grantNext() {
-	if len(c.users) == 0 {
+	u, tenant, ok := c.users.Pop(nil)
+	if !ok {
 		c.slicesInUse--
 		return
 	}
-	u := c.users[0]
-	c.users = append(slices.Delete(c.users, 0, 1), u)
+	c.users.Charge(tenant, sliceWork)
 	next := slices.MinFunc(u.waiting, func(a, b *Pacer) int { return cmp.Compare(a.computed, b.computed) })
-	c.dequeue(next)
+	u.dequeue(next)
+	if len(u.waiting) > 0 {
+		c.users.Push(tenant, u)
+	}
 	close(next.granted)
 }

@@ -46,6 +46,7 @@ const (
 	// sliceTime is how long a long-running job may compute before it must give up the CPU. On a router with one core,
 	// a command such as GET may wait that long each time it needs the CPU.
 	sliceTime = 3 * time.Millisecond
+	sliceWork = work.Units(sliceTime/time.Millisecond) * work.Millisecond
 	// maxIdleTime caps the pause that follows a slice of CPU time on a router with one core. The pause lets other
 	// goroutines run, and lasts a third of the slice. Without the cap, a job that overruns its slice would cause a
 	// very long pause.

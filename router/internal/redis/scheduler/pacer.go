@@ -113,7 +113,7 @@ func (p *Pacer) Pause() {
 	p.computed += elapsed
 	if p.hasSlice {
 		p.hasSlice = false
-		p.scheduler.cpu.release(p.user, elapsed)
+		p.scheduler.cpu.release(elapsed)
 	}
 	if due := (p.computed - p.charged).Truncate(time.Millisecond); due > 0 && p.work >= MinChargedWork && p.payer != nil {
 		p.payer.ChargeTime(due)

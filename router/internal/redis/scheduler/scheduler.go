@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -54,13 +55,21 @@ type Scheduler struct {
 
 	// mu guards Scheduler.users, and User.jobs of every user.
 	mu sync.Mutex
-	// users holds, by name, every user that has a job, and some idle ones.
-	users map[string]*User
+	// users holds every user that has a job, and some idle ones.
+	users map[userID]*User
+}
+
+// userID tells apart the clients of different namespaces, which all have the same name while authentication is off.
+type userID struct {
+	namespace uint64
+	name      string
 }
 
 // User is the state that all jobs of one user share.
 type User struct {
-	name string
+	userID
+
+	tenant work.Tenant
 	// jobs counts the user's jobs between Admit and Dismiss. Scheduler.mu guards it.
 	jobs int
 	// runSlots is a semaphore that limits how many of the user's jobs run at once.
@@ -83,7 +92,7 @@ func New(cores int) *Scheduler {
 	return &Scheduler{
 		runSlots: make(chan struct{}, maxRunning),
 		cpu:      cpu{maxSlices: max(1, cores*3/4), singleCore: cores == 1},
-		users:    map[string]*User{},
+		users:    map[userID]*User{},
 	}
 }
 
@@ -96,15 +105,19 @@ func (s *Scheduler) Join(a *budget.Account) *Scheduler {
 	return s
 }
 
-// Admit counts a new job of the named user. It returns an error if the user or the router has too many jobs. Even
+// Admit counts a new job of a user in a namespace. It returns an error if the user or the router has too many jobs. Even
 // after an error, the caller must pass the returned *User to Dismiss.
-func (s *Scheduler) Admit(name string) (*User, error) {
+func (s *Scheduler) Admit(namespace uint64, name string) (*User, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	u := s.users[name]
+	id := userID{namespace, name}
+	u := s.users[id]
 	if u == nil {
-		u = &User{name: name, runSlots: make(chan struct{}, maxUserRunning), permits: make(chan struct{}, s.cpu.permitsPerUser())}
-		s.users[name] = u
+		u = &User{
+			userID: id, tenant: work.Tenant{Namespace: uint32(namespace), User: work.Sum([]byte(name))},
+			runSlots: make(chan struct{}, maxUserRunning), permits: make(chan struct{}, s.cpu.permitsPerUser()),
+		}
+		s.users[id] = u
 	}
 	u.jobs++
 	all := s.jobs.Add(1)
@@ -126,7 +139,7 @@ func (s *Scheduler) Dismiss(u *User) {
 	s.jobs.Add(-1)
 	u.jobs--
 	if u.jobs == 0 && len(s.users) > maxIdleUsers {
-		delete(s.users, u.name)
+		delete(s.users, u.userID)
 	}
 }
 

@@ -44,10 +44,10 @@ func (c *computer) compute(user string, needs time.Duration) <-chan computation 
 	return done
 }
 
-// run takes a job through the scheduler. Like a script, the job ends after 5 s.
+// run takes a job through the scheduler. Like a script, the job ends after 5 s. The users with an @ have another namespace.
 func (c *computer) run(user string, needs time.Duration) (err error) {
 	const step = 100 * time.Microsecond
-	u, err := c.Admit(user)
+	u, err := c.Admit(uint64(strings.Count(user, "@")), user)
 	defer c.Dismiss(u)
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func TestOneUserLeavesJobsToTheOthers(t *testing.T) {
 	s := New(1)
 	admit := func(user string) (admitted int) {
 		for range MaxJobs {
-			u, err := s.Admit(user)
+			u, err := s.Admit(0, user)
 			if err != nil {
 				s.Dismiss(u)
 				break
@@ -158,7 +158,7 @@ func TestOneUserLeavesJobsToTheOthers(t *testing.T) {
 func TestOneUserLeavesRunSlotsToTheOthers(t *testing.T) {
 	s := New(1)
 	start := func(user string) (started int) {
-		u, _ := s.Admit(user)
+		u, _ := s.Admit(0, user)
 		for range maxRunning {
 			if _, ok := s.Start(u, nil, nil, time.Now()); ok {
 				started++
@@ -175,7 +175,7 @@ func TestAShortRunAllocatesNothing(t *testing.T) {
 	s := New(1)
 	var pacer Pacer // A transaction also reuses one for all its runs.
 	allocations := testing.AllocsPerRun(100, func() {
-		u, _ := s.Admit("ann")
+		u, _ := s.Admit(0, "ann")
 		defer s.Dismiss(u)
 		var ok bool
 		if pacer, ok = s.Start(u, nil, nil, time.Time{}); !ok {
@@ -186,4 +186,21 @@ func TestAShortRunAllocatesNothing(t *testing.T) {
 	if allocations != 0 {
 		t.Errorf("%v allocations", allocations)
 	}
+}
+
+func TestANamespaceGainsNoTimeByFurtherUsers(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newComputer(t, 2)
+		var flood []<-chan computation
+		for _, user := range []string{"ann", "bob", "cid", "dan", "eve"} {
+			flood = append(flood, c.endless(user, 2)...)
+		}
+		flood = append(flood, c.endless("fay@wiki", 1)...)
+		if got := <-c.compute("fay@wiki", 100*time.Millisecond); got.err != nil || got.took > 450*time.Millisecond {
+			t.Errorf("the other namespace's script took %v: %v", got.took, got.err)
+		}
+		for _, result := range flood {
+			<-result
+		}
+	})
 }
