@@ -211,6 +211,8 @@ const (
 	sparePages = 3
 	// sharedReadsMs is how long after a tenant's last request the others' pages leave a core free.
 	sharedReadsMs = 60_000
+	// A store with one core gets a [spareProcessor] after spareAfterTicks with pages, until spareForTicks without.
+	spareAfterTicks, spareForTicks = 2, 40
 	// leastNotedWaitMs is the shortest wait for a turn that a response reports.
 	leastNotedWaitMs = 5
 )

@@ -18,8 +18,9 @@ import (
 // readers is the pool of goroutines that read from the engine. Once Raft allows a read, the worker takes a reference
 // to the replica's data, and queues the read for this pool.
 type readers struct {
-	jobs *readQueue
-	disk *iowait.Detector
+	jobs  *readQueue
+	disk  *iowait.Detector
+	spare spareProcessor
 	// steps lets the disk watchdog see the progress of each reader goroutine.
 	steps []watchdog.Step
 }

@@ -115,6 +115,13 @@ func (q *readQueue) next(empty []*Request, batchSize func(waiting int) int) (bat
 
 func (q *readQueue) pages() int { return q.lanes[smallPages].Len() + q.lanes[largePages].Len() }
 
+// hasSharedPages reports whether pages run or wait while several tenants use the store.
+func (q *readQueue) hasSharedPages() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.running)+q.pages() > 0 && q.nowMs() < q.sharedUntilMs.Load()
+}
+
 // sort moves the reads that have arrived into their lanes, or the quick ones into the batch if they all fit.
 func (q *readQueue) sort(batch []*Request, allFit bool) []*Request {
 	var now uint64

@@ -131,6 +131,30 @@ func TestTenantsShareTheReadersByWorkAndLearnForWhomTheyWaited(t *testing.T) {
 	}
 }
 
+func TestOneCoreGetsASpareProcessorWhileAnotherTenantsPagesRun(t *testing.T) {
+	x, processors := newQueueRig(), 1
+	x.cores = func() int { return processors }
+	spare := spareProcessor{add: func(n int) { processors += n }}
+	want := func(ticks, want int) {
+		t.Helper()
+		for range ticks {
+			spare.tick(x.readQueue)
+		}
+		if processors != want {
+			t.Errorf("there are %d processors, want %d", processors, want)
+		}
+	}
+	x.add(greedyReader, 1, pageOfAtMost(0))
+	x.start()
+	want(100, 1)
+	x.noteTenant(quietReader, x.clockMs)
+	want(1, 1)
+	want(100, 2)
+	x.endOldest()
+	want(1, 2)
+	want(spareForTicks, 1)
+}
+
 func getOfUser(user uint32, key string) *kvpb.Request {
 	call := getCall(key)
 	call.UserSum = user

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/process/sched"
 	"github.com/miruvor/miruvor/kvnode/iowait"
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/kvnode/store/watchdog"
@@ -216,6 +217,9 @@ func (s *Store) Start() {
 		}
 	}
 	s.readers.disk = iowait.ForReads(s.config.Metrics, !s.config.NoReadBoost)
+	if !s.config.NoReadBoost {
+		s.readers.spare.add = sched.AddProcs
+	}
 	s.responseSyncer.disk = iowait.ForSyncs(!s.config.NoReadBoost)
 	for i := range s.readers.steps {
 		loops = append(loops, func(ctx context.Context) { s.readers.run(ctx, &s.readers.steps[i]) })
@@ -350,6 +354,7 @@ func (s *Store) halt() {
 	s.stop()
 	s.loops.Wait()
 	s.readers.disk.Close()
+	s.readers.spare.close()
 	s.responseSyncer.disk.Close()
 }
 

@@ -27,6 +27,7 @@ func (s *Store) tickLoop(ctx context.Context) {
 }
 
 func (s *Store) tick() {
+	s.readers.spare.tick(s.readers.jobs)
 	s.spiller.tick()
 	s.activity.tick()
 	if s.config.Stalled() {

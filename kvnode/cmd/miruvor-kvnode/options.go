@@ -129,7 +129,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.DurationVar(&c.FeedRetain, "feed-retain", defaults.FeedRetain,
 		"`time` for which shards keep their changes for watches, at most 64 MiB each; use the same value on all nodes")
 	f.StringToStringVar(&c.Labels, "label", nil, "placement label, `name=value`, such as zone=a")
-	f.BoolVar(&c.NoReadBoost, "no-read-boost", false, "do not raise GOMAXPROCS while reads or syncs wait for a slow disk")
+	f.BoolVar(&c.NoReadBoost, "no-read-boost", false, "do not raise GOMAXPROCS while reads or syncs wait for a slow disk, or scans fill the only core")
 	f.IntVar(&c.Workers, "workers", 0, "`goroutines` that drive replicas (default half the cores, at most 8, and one per 8 MiB of --log-retain-bytes)")
 	f.Uint64Var(&o.rocks.BlockCacheBytes, "block-cache-bytes", 0, "`bytes` of memory for blocks read from disk (default up to 1/4 of --memory)")
 	f.Uint64Var(&o.rocks.HotBytes, "hot-bytes", 0, "`bytes` of memory for the read cache, at least 32 MiB (default 1/16 of --memory, at most 64 MiB)")
