@@ -268,18 +268,18 @@ func (a *workerAdmission) resume(f *flow, cause work.Tenant, nowMs uint64) {
 	r := f.takeFirst()
 	if nowMs >= r.ticket.sinceMs+leastNotedWaitMs {
 		a.store.metrics.pacedWrites.Inc()
-		r.noteWaitFor(cause, nowMs)
+		r.noteWaitFor(cause, nowMs-r.ticket.sinceMs)
 	}
 	a.start(f, r, nowMs)
 	a.resumed = append(a.resumed, r)
 }
 
-func (r *Request) noteWaitFor(t work.Tenant, nowMs uint64) {
+func (r *Request) noteWaitFor(t work.Tenant, waitedMs uint64) {
 	why := &kvpb.Wait{Cause: kvpb.Wait_CAUSE_OTHER_WORK, NamespaceSum: t.Namespace, UserSum: t.User}
 	if t == r.tenant {
 		why.Cause = kvpb.Wait_CAUSE_OWN_WORK
 	}
-	r.noteWait(time.Duration(nowMs-r.ticket.sinceMs)*time.Millisecond, why)
+	r.noteWait(time.Duration(waitedMs)*time.Millisecond, why)
 }
 
 // noteWaitInLog blames the heavy write that was ahead of an applied one. Only the applier may call it, because it reads the
@@ -287,7 +287,7 @@ func (r *Request) noteWaitFor(t work.Tenant, nowMs uint64) {
 func (r *Request) noteWaitInLog() {
 	ahead := r.ticket.behind
 	if ahead != nil && ahead.appliedWork() >= heavyWork() {
-		r.noteWaitFor(ahead.tenant, r.store.config.Raft.Elapsed())
+		r.noteWaitFor(ahead.tenant, r.store.config.Raft.Elapsed()-r.ticket.sinceMs)
 	}
 }
 

@@ -213,8 +213,6 @@ const (
 	sharedReadsMs = 60_000
 	// A store with one core gets a [spareProcessor] after spareAfterTicks with pages, until spareForTicks without.
 	spareAfterTicks, spareForTicks = 2, 40
-	// leastNotedWaitMs is the shortest wait for a turn that a response reports.
-	leastNotedWaitMs = 5
 )
 
 // Limits on the memory for replies (replies.go).

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -184,15 +183,9 @@ func (q *readQueue) pop(lane readLane, mayStart func(work.Tenant, *Request) bool
 
 // noteTurn records for whom a request has waited in a queue that it has just left.
 func (r *Request) noteTurn(in *work.Queue[*Request], nowMs uint64) {
-	if nowMs < r.queuedMs+leastNotedWaitMs {
-		return
+	if nowMs >= r.queuedMs+leastNotedWaitMs {
+		r.noteWaitFor(in.Heaviest(), nowMs-r.queuedMs)
 	}
-	t := in.Heaviest()
-	why := &kvpb.Wait{Cause: kvpb.Wait_CAUSE_OTHER_WORK, NamespaceSum: t.Namespace, UserSum: t.User}
-	if t == r.tenant {
-		why.Cause = kvpb.Wait_CAUSE_OWN_WORK
-	}
-	r.noteWait(time.Duration(nowMs-r.queuedMs)*time.Millisecond, why)
 }
 
 // end lets another page start.
