@@ -183,7 +183,9 @@ func TestUnreadRepliesOfAnySizeLeaveMemoryForSmallOnes(t *testing.T) {
 	if x.replies.waiters() == 0 {
 		t.Fatal("the memory is not full")
 	}
-	if quiet := x.flood(1, getOfUser(2, "small"))[0]; !quiet.GetGet().GetFound() {
-		t.Errorf("the quiet tenant has %v", quiet.Response)
+	for i, quiet := range x.flood(40, getOfUser(2, "small")) {
+		if !quiet.GetGet().GetFound() {
+			t.Fatalf("get %d of the quiet tenant has %v", i, quiet.Response)
+		}
 	}
 }
