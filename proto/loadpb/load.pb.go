@@ -95,7 +95,8 @@ type GetLoadResponse struct {
 	SlowRequests []*SlowRequest `protobuf:"bytes,8,rep,name=slow_requests,json=slowRequests,proto3" json:"slow_requests,omitempty"`
 	// Needs Scope.cluster.
 	Namespaces []*NamespaceLoad `protobuf:"bytes,9,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
-	// The open connections with recent work, without their bytes and idle times. Only for administrators.
+	// The connections with recent work, without their bytes and times. Only for administrators. The
+	// closed ones of a host, protocol and login share a row, whose name is "closed connections".
 	Clients       []*Client `protobuf:"bytes,10,rep,name=clients,proto3" json:"clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -166,7 +166,17 @@ func (c *Caller) setCredentials(credentials *access.Credentials) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.credentials, c.unchecked = credentials, false
-	c.view.Store(c.selectedView())
+	c.refresh()
+}
+
+// refresh checks the credentials again, and publishes the result. The lock c.mu must be held.
+func (c *Caller) refresh() *view {
+	v := c.selectedView()
+	c.view.Store(v)
+	if c.connection != nil && v.err == nil {
+		c.connection.Login.Store(&v.login)
+	}
+	return v
 }
 
 // Authenticate refuses a caller that has no access at all, for example because its credentials are wrong or
@@ -198,12 +208,7 @@ func (c *Caller) current() *view {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	v = c.selectedView()
-	c.view.Store(v)
-	if c.connection != nil && v.err == nil {
-		c.connection.Login.Store(&v.login)
-	}
-	return v
+	return c.refresh()
 }
 
 // inForce runs for every request, so it reads the clock only for a view that depends on the time.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -87,9 +88,11 @@ func (c *Caller) LoggedIn() (login access.Login, authenticated bool) {
 	return access.Login{User: cmp.Or(v.login.User, access.DefaultUser), TokenName: v.login.TokenName}, true
 }
 
-// Connection is what the callers of one network connection share with the list of clients.
+// Connection is what the callers of one network connection share with the list of clients. It holds nothing of the socket,
+// because samples of the load outlive that.
 type Connection struct {
-	ID uint64
+	Protocol string
+	Host     netip.Addr
 	// Login is set each time a caller authenticates. The login may be empty in an open cluster.
 	Login atomic.Pointer[access.Login]
 }
@@ -97,13 +100,8 @@ type Connection struct {
 // SetConnection must be called before the first permission check.
 func (c *Caller) SetConnection(to *Connection) { c.connection = to }
 
-// ConnectionID returns zero for a caller without a connection.
-func (c *Caller) ConnectionID() uint64 {
-	if c.connection == nil {
-		return 0
-	}
-	return c.connection.ID
-}
+// Connection returns the argument of SetConnection, or nil.
+func (c *Caller) Connection() *Connection { return c.connection }
 
 // Credentials returns the client's identity, for forwarding a call to another router. For a password or a token, it
 // returns an Authorization header. For a client with only a TLS certificate, it returns the certificate's user name.

@@ -23,9 +23,8 @@ import (
 // Connections holds the open client connections of all listeners of a router. The zero value is
 // ready, and safe for concurrent use.
 type Connections struct {
-	mu     sync.Mutex
-	open   map[uint64]*conn
-	lastID uint64
+	mu   sync.Mutex
+	open map[*guard.Connection]*conn
 }
 
 // Session is the protocol-specific state of a connection. Any goroutine may call its methods.
@@ -41,11 +40,10 @@ type Session interface {
 type conn struct {
 	*net.TCPConn
 
-	owner    *Connections
-	protocol string
-	opened   time.Time
-	local    localAddr
-	link     guard.Connection
+	owner  *Connections
+	opened time.Time
+	local  localAddr
+	link   *guard.Connection
 	// "session" is the connection's protocol-specific state. It is nil for gRPC and HTTP.
 	session  atomic.Pointer[Session]
 	ofRouter atomic.Bool // another router has opened the connection
@@ -81,16 +79,17 @@ func (l trackedListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{TCPConn: socket, owner: l.all, protocol: l.protocol, opened: time.Now()}
+	c := &conn{TCPConn: socket, owner: l.all, link: &guard.Connection{Protocol: l.protocol}, opened: time.Now()}
+	if remote, ok := socket.RemoteAddr().(*net.TCPAddr); ok {
+		c.link.Host = remote.AddrPort().Addr().Unmap()
+	}
 	c.local = localAddr{socket.LocalAddr(), c}
 	l.all.mu.Lock()
 	defer l.all.mu.Unlock()
 	if l.all.open == nil {
-		l.all.open = map[uint64]*conn{}
+		l.all.open = map[*guard.Connection]*conn{}
 	}
-	l.all.lastID++
-	c.link.ID = l.all.lastID
-	l.all.open[c.link.ID] = c
+	l.all.open[c.link] = c
 	return c, nil
 }
 
@@ -98,7 +97,7 @@ func (c *conn) LocalAddr() net.Addr { return &c.local }
 
 func (c *conn) Close() error {
 	c.owner.mu.Lock()
-	delete(c.owner.open, c.link.ID)
+	delete(c.owner.open, c.link)
 	c.owner.mu.Unlock()
 	return c.TCPConn.Close()
 }
@@ -124,7 +123,7 @@ func connOfCall(ctx context.Context) *conn {
 // traffic. To identify the connection, pass the result of its LocalAddr method as "local".
 func AttachCaller(local any, caller *guard.Caller) {
 	if c := connOf(local); c != nil {
-		caller.SetConnection(&c.link)
+		caller.SetConnection(c.link)
 	}
 }
 
@@ -155,10 +154,10 @@ func (all *Connections) count() int {
 }
 
 // find returns nil if the connection has been closed.
-func (all *Connections) find(id uint64) *conn {
+func (all *Connections) find(link *guard.Connection) *conn {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	return all.open[id]
+	return all.open[link]
 }
 
 // list returns the connections, oldest first.
@@ -173,7 +172,7 @@ func (all *Connections) list() []*conn {
 // describe returns the connection's entry for the list of clients. It fills in the fields that a filter can match,
 // but not the traffic statistics.
 func (c *conn) describe(router string) *loadpb.Client {
-	d := &loadpb.Client{Router: router, Protocol: c.protocol, Addr: c.RemoteAddr().String(), AgeMs: time.Since(c.opened).Milliseconds()}
+	d := &loadpb.Client{Router: router, Protocol: c.link.Protocol, Addr: c.RemoteAddr().String(), AgeMs: time.Since(c.opened).Milliseconds()}
 	if login := c.link.Login.Load(); login != nil {
 		d.User, d.TokenName = cmp.Or(login.User, access.DefaultUser), login.TokenName
 	}

@@ -94,7 +94,7 @@ func (r *Recorder) Add(p Pick, caller *guard.Caller, q Request) {
 	if !known {
 		return
 	}
-	from := origin{login: login, etcd: etcd, connection: caller.ConnectionID(), refused: q.Refused}
+	from := origin{login: login, etcd: etcd, connection: caller.Connection(), refused: q.Refused}
 	extras, nextMark := q.divide(p.extra), p.first
 	q.eachUse(func(u Use) {
 		units := u.leastWork() + extras.extraOf(&u)

@@ -3,9 +3,11 @@ package load
 import (
 	"cmp"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -52,23 +54,56 @@ func (s *Service) report(v guard.Viewer) *loadpb.GetLoadResponse {
 
 // addClients names the busiest connections of the router, and those of each of its busiest keys.
 func (s *Service) addClients(r *loadpb.GetLoadResponse, seen *recent) {
-	r.Clients = s.busiestClients(seen, seen.byConnection(0), maxRows)
+	r.Clients = s.busiestClients(seen, byConnection(seen.visits, 0), maxRows)
+	byKey := map[uint64][]visit{}
+	for _, v := range seen.visits {
+		byKey[v.key] = append(byKey[v.key], v)
+	}
 	for _, k := range busiest(r.Keys, maxRows) {
 		name := nameFrom(k.Key)
-		k.Clients = s.busiestClients(seen, seen.byConnection(name.hash()), maxKeyUsers)
+		k.Clients = s.busiestClients(seen, byConnection(byKey[name.hash()], 0), maxKeyUsers)
 	}
 }
 
-func (s *Service) busiestClients(seen *recent, traffic map[uint64]counts, limit int) (clients []*loadpb.Client) {
-	for _, id := range top(slices.Collect(maps.Keys(traffic)), len(traffic), func(id uint64) float64 { return traffic[id].requests() + traffic[id].extra }) {
-		if len(clients) == limit {
-			break
-		}
-		if c := s.config.Connections.find(id); c != nil {
-			d := c.describe(*s.addr.Load())
-			d.Traffic = seen.traffic(traffic[id])
-			clients = append(clients, shorten(d))
-		}
+// closedName is the name of a row that sums up closed connections. No client can have it, because Redis allows no space in a name.
+const closedName = "closed connections"
+
+// source is an open connection, or else all closed ones of one host, protocol and login. A client that connects for each
+// request would otherwise never stand out.
+type source struct {
+	open     *conn
+	protocol string
+	host     netip.Addr
+	login    access.Login
+}
+
+func (s *Service) sourceOf(link *guard.Connection) source {
+	if c := s.config.Connections.find(link); c != nil {
+		return source{open: c}
+	}
+	return source{protocol: link.Protocol, host: link.Host, login: *cmp.Or(link.Login.Load(), &access.Login{})}
+}
+
+func (from source) describe(router string) *loadpb.Client {
+	if from.open != nil {
+		return shorten(from.open.describe(router))
+	}
+	return &loadpb.Client{
+		Router: router, Protocol: from.protocol, Addr: from.host.String(), Name: closedName,
+		User: cmp.Or(from.login.User, access.DefaultUser), TokenName: from.login.TokenName,
+	}
+}
+
+func (s *Service) busiestClients(seen *recent, sums map[*guard.Connection]counts, limit int) (clients []*loadpb.Client) {
+	traffic := map[source]counts{}
+	for link, c := range sums {
+		from := s.sourceOf(link)
+		traffic[from] = traffic[from].plus(c)
+	}
+	for _, from := range top(slices.Collect(maps.Keys(traffic)), limit, func(from source) float64 { return traffic[from].requests() + traffic[from].extra }) {
+		d := from.describe(*s.addr.Load())
+		d.Traffic = seen.traffic(traffic[from])
+		clients = append(clients, d)
 	}
 	return clients
 }

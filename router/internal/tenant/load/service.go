@@ -174,9 +174,9 @@ func (s *Service) eachClient(ctx context.Context, p *plan, f filter, visit func(
 		return
 	}
 	own, seen := connOfCall(ctx), s.config.Recorder.recent(s.config.Now(), true)
-	traffic := seen.byConnection(f.key)
+	traffic := byConnection(seen.visits, f.key)
 	for _, c := range s.config.Connections.list() {
-		recently, isSampled := traffic[c.link.ID]
+		recently, isSampled := traffic[c.link]
 		if c == own || (f.key != 0 && !isSampled) {
 			continue
 		}

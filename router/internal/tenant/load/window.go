@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // maxVisits bounds the visits of a window to 768 KiB. A steady load needs a third of that.
@@ -30,7 +31,7 @@ type window struct {
 // visit is a sample as its connection's. The keyTable does not tell connections apart, because a key that thousands of them
 // share would then not stand out.
 type visit struct {
-	connection uint64
+	connection *guard.Connection
 	key        uint64 // the hash of the keyName, or zero
 	counts
 }
@@ -39,7 +40,7 @@ type visit struct {
 type origin struct {
 	login      access.Login
 	etcd       string
-	connection uint64
+	connection *guard.Connection
 	refused    bool
 }
 
@@ -100,7 +101,7 @@ func (w *window) add(from *origin, s *sample) {
 		}
 		w.addToNamespace(from.etcd, s.Key, c)
 	}
-	if v.connection != 0 && len(w.visits) < maxVisits {
+	if v.connection != nil && len(w.visits) < maxVisits {
 		w.visits = append(w.visits, v)
 	}
 }
@@ -117,6 +118,7 @@ func (w *window) addToNamespace(etcd string, key []byte, c counts) {
 
 // reset begins a new period. It keeps the allocated memory, so that sampling does not allocate under a steady load.
 func (w *window) reset(now time.Time) {
+	clear(w.visits)
 	w.began, w.longestInterval, w.visits = now, 0, w.visits[:0]
 	w.keys.reset()
 	clear(w.shards)
@@ -161,10 +163,10 @@ func addAll[K comparable](to, from map[K]counts) {
 }
 
 // byConnection returns the traffic of each connection. If a key's hash is given, only the traffic of that key counts.
-func (s *recent) byConnection(key uint64) map[uint64]counts {
-	sums := map[uint64]counts{}
-	for i := range s.visits {
-		if v := &s.visits[i]; key == 0 || v.key == key {
+func byConnection(visits []visit, key uint64) map[*guard.Connection]counts {
+	sums := map[*guard.Connection]counts{}
+	for _, v := range visits {
+		if key == 0 || v.key == key {
 			sums[v.connection] = sums[v.connection].plus(v.counts)
 		}
 	}

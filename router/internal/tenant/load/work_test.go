@@ -195,6 +195,22 @@ func TestTheBusyConnectionIsFoundAmongThoseWithMoreBytes(t *testing.T) {
 	}
 }
 
+func TestAClientThatConnectsForEachRequestIsNamedByItsHost(t *testing.T) {
+	two := livetest.OpenTwo(t, router.Config{})
+	pipeline(two.Redis(two.B, "admin"), slices.Repeat([]string{"get ann/hot"}, 5)...)
+	for range 20 {
+		brief := two.Redis(two.B, "ann")
+		brief.Do("get", "ann/hot")
+		brief.Close()
+	}
+	waittest.Until(t, "the closed connections rank first", func() bool {
+		r := two.Load("admin")
+		c := r.Keys[0].Clients[0]
+		return len(r.Clients) == 2 && r.Clients[0].Name == c.Name && c.Name == "closed connections" && c.Addr == "127.0.0.1" &&
+			c.User == "ann" && c.Protocol == "redis"
+	})
+}
+
 func TestAPrefixIsShownOnlyToThoseWhoMayReadAllOfIt(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		token, secret := access.NewToken("t")

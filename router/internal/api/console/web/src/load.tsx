@@ -95,7 +95,20 @@ function SlowRequests({ load: { slow_requests }, session }: { load: Load; sessio
         <Table
           wraps
           label="Slow requests"
-          columns={["Time", "Call", "Key", "User", ">Shard", "Outcome", ">Took", ">Router", ">Wire", ">Store", ">Attempts", "Waited longest for"]}
+          columns={[
+            "Time",
+            "Call",
+            "Key",
+            "User",
+            ">Shard",
+            "Outcome",
+            ">Took",
+            ">Router",
+            ">Wire",
+            ">Store",
+            ">Attempts",
+            "Waited longest for",
+          ]}
         >
           {slow_requests.map((slow) => (
             <tr key={`${slow.router} ${slow.at_ms} ${slow.took_us} ${slow.key?.checksum}`}>

@@ -51,8 +51,8 @@ export function KeyLink({ of, session }: { of?: Key; session: Session }) {
   );
 }
 
-export function clientName({ addr, name }: Client): string {
-  return name === "" ? addr : show(bytesOf(name));
+function clientName({ addr, name }: Client): string {
+  return name === "" ? addr : `${addr} (${show(bytesOf(name))})`;
 }
 
 export function HotKeys({
