@@ -6,7 +6,7 @@ import { Badge, Card, Choice, Empty, Notice, Sentence, ShardLink, StoreLink, typ
 import { usePoll } from "./poll";
 import type { ClusterEvent, Events } from "./types";
 
-const filters = ["all", "issues", "operations"] as const;
+const filters = ["all", "issues", "operations", "changes"] as const;
 type Filter = (typeof filters)[number];
 
 export function EventsPage() {
@@ -62,7 +62,7 @@ function Period({ event: { type, began, ended, end_estimated } }: { event: Clust
   if (ended === began) return time(began);
   const sameDay = new Date(began).toDateString() === new Date(ended).toDateString();
   const end = time(ended, sameDay ? clock : dateAndClock);
-  if (type === "election")
+  if (type === "election" || type === "change")
     return (
       <>
         First {time(began)}, last {end}

@@ -174,7 +174,7 @@ export function StorePanel({ id, state, session }: Props) {
           ["Writes/s", rate(store.writes)],
           ["Free disk", `${size(store.available_bytes)} of ${size(store.capacity_bytes)}`],
           ["Raft log", `${size(store.log_bytes)} of ${size(store.log_limit_bytes)}`],
-          ["Weight", store.weight],
+          ["Weight", weightOf(store)],
           [
             "Labels",
             Object.entries(store.labels ?? {})
@@ -187,6 +187,12 @@ export function StorePanel({ id, state, session }: Props) {
       <Why path={`stores/${id}/why`} />
     </Panel>
   );
+}
+
+function weightOf({ weight, leader_weight, leader_weight_left_ms }: Store): string {
+  if (leader_weight === undefined) return `${weight}`;
+  const left = leader_weight_left_ms ? `, ${duration(leader_weight_left_ms)} left` : "";
+  return `${weight} (${leader_weight} for leaders${left})`;
 }
 
 /** The last figures of a store that is away would pass for present ones, so only its version is shown. */

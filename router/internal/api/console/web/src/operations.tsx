@@ -78,7 +78,7 @@ export function OperationRow({ op }: { op: Operation }) {
 
 export function DrainRow({ drain }: { drain: Drain }) {
   const progress = drain.empty
-    ? `switch it off, then run \`miructl store remove ${drain.store}\``
+    ? `${drain.stopped ? "it has stopped, so" : "switch it off, then"} run \`miructl store remove ${drain.store}\``
     : `${plural(drain.replicas_left, "replica")} and ${size(drain.bytes_left)} left`;
   return (
     <li class={drain.empty ? "good" : "info"}>

@@ -91,6 +91,8 @@ export interface Store extends Rates {
   missing: boolean;
   labels?: Record<string, string>;
   weight: number;
+  leader_weight?: number;
+  leader_weight_left_ms?: number;
   replicas: number;
   leaders: number;
   bytes: number;
@@ -160,7 +162,7 @@ export interface Events {
 
 export interface ClusterEvent {
   id: number;
-  type: "issue" | "notice" | "operation" | "election";
+  type: "issue" | "notice" | "operation" | "change" | "election";
   what: string;
   remark?: string;
   began: string;
@@ -178,4 +180,5 @@ export interface Drain {
   replicas_left: number;
   bytes_left: number;
   empty: boolean;
+  stopped?: boolean;
 }
