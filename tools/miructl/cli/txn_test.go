@@ -11,7 +11,7 @@ import (
 
 func (f *fakePlacement) ListTransactions(context.Context, *pdpb.ListTransactionsRequest) (*pdpb.ListTransactionsResponse, error) {
 	return &pdpb.ListTransactionsResponse{Leaderless: []uint64{7}, Shards: []*pdpb.ShardTransactions{
-		{Shard: 1, LeaderStore: 2, ConflictsPerSecond: 120, LockWaitsPerSecond: 0.5},
+		{Shard: 1, LeaderStore: 2, ConflictsPerSecond: 120, LockWaitsPerSecond: 0.5, Key: []byte("count\n")},
 		{Shard: 2, LeaderStore: 3, Open: 4, OldestAgeMs: 31_200, OldestHomeShard: 7, Waiting: 9, Stuck: "shard 7 decides it"},
 	}}, f.fails
 }
@@ -20,7 +20,7 @@ func TestTransactionsAreListedWithTheStuckOnesFirst(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := twoShards().start(t)
 		got := f.run("txn", "ls")
-		want := "2 store 3 4 31s shard 7 9 0 0 1 store 2 0 - - 0 120 0.5 ! stuck in shard 2: shard 7 decides it not included: 1 shard without a leader"
+		want := `2 store 3 4 31s shard 7 9 0 0 - 1 store 2 0 - - 0 120 0.5 count\n ! stuck in shard 2: shard 7 decides it not included: 1 shard without a leader`
 		if got.code != 0 || !strings.Contains(strings.Join(strings.Fields(got.out), " "), want) {
 			t.Errorf("%+v", got)
 		}

@@ -126,6 +126,9 @@ func (f *flight) noteWaitsOf(step *flight) {
 	}
 	if longest := step.longestWait(); longest != nil && (w.current == nil || longest.Duration() >= slowStep) {
 		w.countUntil(now.Add(-longest.Duration()))
+		if len(w.all) > 0 { // Steps run at the same time, and an earlier one has counted up to w.since.
+			longest.Lasting(min(longest.Duration(), now.Sub(w.since)))
+		}
 		w.all.Add(longest)
 		w.since, w.lastFailed = now, true
 	}

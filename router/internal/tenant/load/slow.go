@@ -42,6 +42,9 @@ func (r *Recorder) AddSlow(caller *guard.Caller, key []byte, s *loadpb.SlowReque
 		return
 	}
 	s.AtMs = time.Now().UnixMilli()
+	if w := s.Waited; w != nil { // The parts of a request may have waited for one thing at the same time.
+		w.TookUs = min(w.TookUs, s.TookUs)
+	}
 	entry := slowRequest{public: s, key: nameOf(etcd, key), login: login, remote: caller.Remote()}
 	r.slow.mu.Lock()
 	defer r.slow.mu.Unlock()

@@ -34,7 +34,10 @@ func TestATenantLearnsNeitherTheNameNorTheKeysOfAnother(t *testing.T) {
 	bob := work.TenantOf(key, work.Sum([]byte("bob")))
 	recorder := &Recorder{}
 	callers["ann"].Err()
-	for _, w := range []*kvpb.Wait{{Cause: kvpb.Wait_CAUSE_LOCK, Key: key}, {Cause: kvpb.Wait_CAUSE_OTHER_WORK, NamespaceSum: bob.Namespace, UserSum: bob.User}} {
+	for _, w := range []*kvpb.Wait{
+		{Cause: kvpb.Wait_CAUSE_LOCK, Key: key},
+		{Cause: kvpb.Wait_CAUSE_OTHER_WORK, NamespaceSum: bob.Namespace, UserSum: bob.User},
+	} {
 		recorder.AddSlow(callers["ann"], nil, &loadpb.SlowRequest{Waited: WaitOf(g, w)})
 	}
 
