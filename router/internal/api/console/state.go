@@ -39,15 +39,21 @@ type verdict struct {
 	Clients string `json:"clients"`
 }
 
-// rates holds reads and writes per second. For a store, they cover the shards that it leads.
+// rates holds reads and writes per second.
 type rates struct {
 	Reads  float64 `json:"reads"`
 	Writes float64 `json:"writes"`
 }
 
+// leaderLoad is the load of a shard, or of the shards that a store leads. Work is in request units per second.
+type leaderLoad struct {
+	rates
+	Work float64 `json:"work"`
+}
+
 type store struct {
 	adminview.Store
-	rates
+	leaderLoad
 	Missing bool   `json:"missing"`
 	Bytes   uint64 `json:"bytes"`
 }
@@ -64,7 +70,7 @@ type shard struct {
 	Condition adminview.Condition `json:"condition"`
 	Keys      uint64              `json:"keys"`
 	Bytes     uint64              `json:"bytes"`
-	rates
+	leaderLoad
 }
 
 type operation struct {
@@ -116,11 +122,11 @@ func stateOf(a answers, hot *adminview.Hot, now time.Time) *state {
 	return s
 }
 
-func shardOf(status *pdpb.ShardStatus, detail *adminview.Shard, condition adminview.Condition, traffic rates) shard {
+func shardOf(status *pdpb.ShardStatus, detail *adminview.Shard, condition adminview.Condition, traffic leaderLoad) shard {
 	hashes := status.GetShard().GetRange()
 	s := shard{
 		ID: detail.ID, First: hashes.GetFirst(), Last: hashes.GetLast(), Leader: detail.LeaderStore, Stores: detail.Stores,
-		Condition: condition, Keys: detail.Keys, Bytes: detail.Bytes, rates: traffic,
+		Condition: condition, Keys: detail.Keys, Bytes: detail.Bytes, leaderLoad: traffic,
 	}
 	for _, peer := range status.GetRoute().GetPeers() {
 		if peer.Role == metapb.PeerRole_PEER_ROLE_LEARNER {
@@ -130,10 +136,10 @@ func shardOf(status *pdpb.ShardStatus, detail *adminview.Shard, condition adminv
 	return s
 }
 
-func ratesByID(all []adminview.Traffic) map[uint64]rates {
-	byID := make(map[uint64]rates, len(all))
+func ratesByID(all []adminview.Traffic) map[uint64]leaderLoad {
+	byID := make(map[uint64]leaderLoad, len(all))
 	for _, t := range all {
-		byID[t.ID] = rates{tenths(t.Reads), tenths(t.Writes)}
+		byID[t.ID] = leaderLoad{rates{tenths(t.Reads), tenths(t.Writes)}, tenths(t.Work)}
 	}
 	return byID
 }

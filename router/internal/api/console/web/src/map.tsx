@@ -156,7 +156,7 @@ function StoreCard({ store, field, chosen, cutOff, marked, onPoint }: StoreCardP
         </span>
         {roomy && <b>{size(store.bytes)}</b>}
         <span>
-          <b>{rate(store.reads + store.writes)}</b>/s
+          work <b>{rate(store.work)}</b>/s
         </span>
         {field.width > 260 && (
           <span>
@@ -179,7 +179,7 @@ function Shards({ state, measure }: { state: State; measure: Measure }) {
   return (
     <Card title="Shards" aside={part + orders[measure]}>
       {shards.length === 0 && <Empty>Shards are made once enough stores have registered.</Empty>}
-      <Table wraps label="Shards" columns={["Shard", "State", "Leader", ">Keys", ">Size", ">Requests/s"]}>
+      <Table wraps label="Shards" columns={["Shard", "State", "Leader", ">Keys", ">Size", ">Work/s"]}>
         {shards.map((shard) => (
           <tr key={shard.id}>
             <td>
@@ -191,7 +191,7 @@ function Shards({ state, measure }: { state: State; measure: Measure }) {
             <td>{shard.leader ? `store ${shard.leader}` : "none"}</td>
             <td class="number">{count(shard.keys)}</td>
             <td class="number">{size(shard.bytes)}</td>
-            <td class="number">{rate(shard.reads + shard.writes)}</td>
+            <td class="number">{rate(shard.work)}</td>
           </tr>
         ))}
       </Table>

@@ -37,7 +37,7 @@ const keyspaceHeight = 36;
 const hashes = 2 ** 32;
 
 export function amountOf(shard: Shard, measure: Measure): number {
-  return measure === "size" ? shard.bytes : shard.reads + shard.writes;
+  return measure === "size" ? shard.bytes : shard.work;
 }
 
 export function layOut(state: State, measure: Measure, width: number): Layout {

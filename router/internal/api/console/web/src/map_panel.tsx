@@ -83,6 +83,7 @@ export function ShardPanel({ id, state, session }: Props) {
           ["Size", size(shard.bytes)],
           ["Reads/s", rate(shard.reads)],
           ["Writes/s", rate(shard.writes)],
+          ["Work/s", `${rate(shard.work)} request units`],
           ["Generation", detail?.generation ?? "…"],
           ["Term", detail?.term_in_generation ?? "…"],
         ]}
@@ -172,6 +173,7 @@ export function StorePanel({ id, state, session }: Props) {
           ["Data", size(store.bytes)],
           ["Reads/s", rate(store.reads)],
           ["Writes/s", rate(store.writes)],
+          ["Work/s", `${rate(store.work)} request units`],
           ["Free disk", `${size(store.available_bytes)} of ${size(store.capacity_bytes)}`],
           ["Raft log", `${size(store.log_bytes)} of ${size(store.log_limit_bytes)}`],
           ["Weight", weightOf(store)],

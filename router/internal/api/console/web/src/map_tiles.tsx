@@ -83,7 +83,7 @@ export function Tiles({ label, field, marked, onPoint }: Props) {
 
 function describe(shard: Shard): string {
   const leader = shard.leader ? `led by store ${shard.leader}` : "no leader";
-  const load = `${rate(shard.reads + shard.writes)} requests per second`;
+  const load = `${rate(shard.work)} request units per second`;
   return `Shard ${shard.id}: ${shard.condition}, ${leader}, ${count(shard.keys)} keys, ${size(shard.bytes)}, ${load}`;
 }
 

@@ -214,7 +214,7 @@ function Stores({ state }: { state: State }) {
   const all = <a href="#/map">{stores.length > shownStores ? `All ${stores.length} on the map` : "Open the map"}</a>;
   return (
     <Card title="Stores" aside={all}>
-      <Table wraps label="Stores" columns={["Store", "State", ">Leads", ">Data", ">Requests/s", "Disk used"]}>
+      <Table wraps label="Stores" columns={["Store", "State", ">Leads", ">Data", ">Work/s", "Disk used"]}>
         {stores.slice(0, shownStores).map((store) => (
           <tr key={store.id}>
             <td>
@@ -227,7 +227,7 @@ function Stores({ state }: { state: State }) {
               {count(store.leaders)} <span class="muted">of {count(store.replicas)}</span>
             </td>
             <td class="number">{size(store.bytes)}</td>
-            <td class="number">{rate(store.reads + store.writes)}</td>
+            <td class="number">{rate(store.work)}</td>
             <td>
               <span class="gauge">
                 <Meter fraction={diskUsed(store)} />

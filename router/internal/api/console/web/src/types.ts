@@ -34,6 +34,12 @@ export interface Rates {
   writes: number;
 }
 
+/** The load of a shard, or of the shards that a store leads. */
+export interface LeaderLoad extends Rates {
+  /** In request units: a small get or put is one. */
+  work: number;
+}
+
 export interface Sample extends Rates {
   at_ms: number;
   failures?: Record<string, number>;
@@ -84,7 +90,7 @@ export interface Issue {
   advice?: string;
 }
 
-export interface Store extends Rates {
+export interface Store extends LeaderLoad {
   id: number;
   addr: string;
   state: string;
@@ -107,7 +113,7 @@ export interface Store extends Rates {
 
 export type Condition = "ok" | "degraded" | "electing" | "down";
 
-export interface Shard extends Rates {
+export interface Shard extends LeaderLoad {
   id: number;
   first: number;
   last: number;

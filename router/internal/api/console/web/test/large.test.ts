@@ -26,6 +26,7 @@ function shardAt(i: number, tick: number): Shard {
     bytes: 2 ** 28 + (i % 37) * 2 ** 24,
     reads: 900 * heat ** 8,
     writes: 200 * heat ** 8,
+    work: 3000 * heat ** 8,
   };
 }
 
@@ -43,6 +44,7 @@ function storeAt(i: number): Store {
     bytes: 2 ** 36,
     reads: missing ? 0 : 4000 + 13 * i,
     writes: missing ? 0 : 900,
+    work: missing ? 0 : 9000,
     last_report_ms_ago: 300,
     capacity_bytes: 2 ** 39,
     available_bytes: 2 ** 38,
