@@ -42,7 +42,7 @@ func (r *Request) reportCost(response *kvpb.Response) {
 }
 
 // countOp counts the work that an op on a collection has reported.
-func (r *Request) countOp(units int) { r.work += work.Units(units) }
+func (r *Request) countOp(units int) { r.work += work.Op(units) }
 
 // countValue counts a value that the engine has read, whether or not the reply will hold it.
 func (r *Request) countValue(value []byte) { r.work += work.Glance(len(value)) }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
@@ -65,4 +66,14 @@ func batchOfPuts(prefix string, n int, ttlMs uint64) *kvpb.Request {
 		batch.Writes = append(batch.Writes, write.ToBatch(put))
 	}
 	return &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: batch}}
+}
+
+func TestAnOpOnOneElementOfALargeCollectionCostsLittle(t *testing.T) {
+	x := newTxnRig(t)
+	x.must(fillCall("h", 5000, "a"))
+	for _, call := range []*kvpb.Request{opCall("h", collection.HSet, "f", "v"), opCall("h", collection.HGet, "f")} {
+		if got := work.Units(x.must(call).Work); got > 4*work.Request {
+			t.Errorf("%v costs %.1f further request units", call, got.Requests())
+		}
+	}
 }

@@ -51,7 +51,7 @@ func (m *Machine) cost(mark costMark) Cost {
 	e := &m.evaluator
 	furtherKeys := max(1, mark.parts, m.bufferedChanges()-mark.changes) - 1
 	cost := Cost{CreatedBytes: uint32(e.Created), Long: m.pauses.offered}
-	cost.Work = work.Units(e.Work-mark.work-e.Copied) + work.Bytes(e.Copied+int(m.glancedBytes)) +
+	cost.Work = work.Op(e.Work-mark.work-e.Copied) + work.Bytes(e.Copied+int(m.glancedBytes)) +
 		work.Units(furtherKeys)*work.Key + work.Units(m.pauses.reports)*engine.MovesPerReport*work.Move
 	if mark.stopwatch != nil {
 		cost.Took = mark.stopwatch.Worked() - mark.worked
