@@ -2,13 +2,11 @@ package store
 
 import (
 	"cmp"
-	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -21,12 +19,9 @@ import (
 // The load of a shard or namespace is its number of requests plus its extra work. Small requests have no extra work, so
 // they never reach the meter: [served] counts them for a shard, and routers count them for a namespace.
 type meter struct {
-	extra    [purposes]atomic.Int64
-	requests [purposes]uint64 // guarded by Store.mu
-
-	mu         sync.Mutex
-	namespaces map[string]*namespaceWork // by prefix
-	reportedMs uint64
+	extra      [purposes]atomic.Int64
+	requests   [purposes]uint64 // guarded by Store.mu
+	namespaces namespaceWorks
 }
 
 type purpose uint8
@@ -45,13 +40,6 @@ type replicaWork struct {
 	carried [purposes]uint64
 }
 
-// namespaceWork is the extra work of one namespace.
-type namespaceWork struct {
-	// recent is the work since the last report, and perSecond the average before it.
-	recent    work.Units
-	perSecond float64
-}
-
 // addRequest adds the extra work of a request that has ended.
 func (m *meter) addRequest(r *Request, extra work.Units) {
 	p := forWrites
@@ -66,7 +54,7 @@ func (m *meter) addRequest(r *Request, extra work.Units) {
 	if r.Call.GetPinPage() != nil && !r.readsSnapshot() {
 		return
 	}
-	m.addToNamespace(r.subject(), extra)
+	m.namespaces.add(r.subject(), extra)
 	if r.merged != nil {
 		r.merged.divideWork(extra)
 	} else if h := cmp.Or(r.replica, r.worksFor); h != nil {
@@ -97,27 +85,12 @@ func (m *meter) addUpkeep(h *replicaHandle, p *fsm.Proposal) {
 	m.extra[forUpkeep].Add(int64(extra))
 	h.work.extra.Add(int64(extra))
 	for i := range p.Command.Writes {
-		m.addToNamespace(p.Command.Writes[i].Key, extra/work.Units(len(p.Command.Writes)))
+		m.namespaces.add(p.Command.Writes[i].Key, extra/work.Units(len(p.Command.Writes)))
 	}
 }
 
-func (m *meter) addToNamespace(key []byte, extra work.Units) {
-	prefix, _, _ := keyspace.CutNamespace(key)
-	if len(prefix) == 0 {
-		return
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if n := m.namespaces[string(prefix)]; n != nil {
-		n.recent += extra
-	} else if len(m.namespaces) < maxTrackedNamespaces {
-		m.namespaces[string(prefix)] = &namespaceWork{recent: extra}
-	}
-}
-
-// startMeter prepares the meter, and exports its sums.
+// startMeter exports the sums as metrics.
 func (s *Store) startMeter() {
-	s.meter.namespaces = map[string]*namespaceWork{}
 	for p, name := range [purposes]string{forReads: "read", forWrites: "write", forUpkeep: "upkeep"} {
 		promauto.With(s.config.Metrics).NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "miruvor", Subsystem: "store", Name: "request_units_total", ConstLabels: prometheus.Labels{"purpose": name},

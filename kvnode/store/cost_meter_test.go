@@ -1,10 +1,12 @@
 package store
 
 import (
+	"fmt"
 	"math"
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/work"
 )
 
@@ -57,5 +59,23 @@ func TestAMergedPageIsWorkOfTheShardsThatHaveItsRows(t *testing.T) {
 	page.divideWork(1001)
 	if b, i := busy.work.extra.Load(), idle.work.extra.Load(); b != 999 || i != 1 {
 		t.Errorf("the shard with the rows has %d, and the other %d", b, i)
+	}
+}
+
+func TestEachOfAThousandNamespacesHasItsOwnWork(t *testing.T) {
+	const namespaces = 1000
+	x := newTxnRig(t)
+	x.NamespaceWork()
+	for i := range 2 * namespaces {
+		x.meter.namespaces.add(keyspace.Namespace{Name: fmt.Sprint("tenant-", i%namespaces)}.Prefix(), 5*work.Request)
+	}
+	rates := map[string]float32{}
+	for _, n := range x.NamespaceWork() {
+		rates[n.Name] += n.ExtraUnitsPerSecond
+	}
+	for i := range namespaces {
+		if name := fmt.Sprint("tenant-", i); rates[name] != 1 {
+			t.Fatalf("%s has %v request units per second, want 1", name, rates[name])
+		}
 	}
 }
