@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -109,7 +110,8 @@ func (s *Store) scanPage(call *kvpb.Request) *kvpb.Response {
 		pages := fsm.EtcdPages{View: s.shard.view, Limit: int(r.Limit), MaxBytes: int(r.MaxBytes), IsLate: func() bool { return false }}
 		page, err := pages.Read(r)
 		invariant.NoError(err, "read a page of an etcd")
-		return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}}
+		cost := work.Units(page.Etcd.Visited)*work.Move + work.Units(len(page.Records))*work.Record
+		return &kvpb.Response{Work: uint32(cost), Answer: &kvpb.Response_ScanPage{ScanPage: page}}
 	}
 	size := 0
 	page.Stamps = s.stamps(r, write.FrozenTime(call, freezes))

@@ -157,7 +157,7 @@ var greeds = map[string]struct {
 		n.press(100, func() { _ = n.load(n.shop, "k") })
 	}},
 	"counts": {quota: &pdpb.Quota{RequestsPerSecond: 20}, press: func(n *neighbours) {
-		for i := range 16 {
+		for i := range 32 {
 			txn := &pb.TxnRequest{}
 			for j := range 128 {
 				txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Append(nil, i, j)}}})
@@ -173,7 +173,7 @@ var greeds = map[string]struct {
 			_, err := n.kv.Range(n.shop, &pb.RangeRequest{Key: []byte{0}, RangeEnd: fmt.Append(nil, "z", counts), CountOnly: true})
 			n.must(err)
 		}
-		n.wantAtMost("counts of 2,048 keys in a second", counts, 12)
+		n.wantAtMost("counts of 4,096 keys in a second", counts, 12)
 	}},
 	"bytes of events": {quota: &pdpb.Quota{BytesPerSecond: 1 << 20}, press: func(n *neighbours) {
 		stream, err := pb.NewWatchClient(n.conn).Watch(n.shop)
