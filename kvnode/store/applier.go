@@ -73,7 +73,7 @@ func newApplier(s *Store, w *worker) *applier {
 }
 
 func (a *applier) run(ctx context.Context) {
-	a.pauses.inRealTime, a.pauses.began = true, time.Now()
+	a.pauses.inRealTime, a.pauses.sleptAt = true, time.Now()
 	for a.jobs.signal.wait(ctx) {
 		a.runOnce()
 	}
@@ -270,7 +270,7 @@ func (a *applier) fillBatch(p *progress) error {
 	for len(p.states) < p.open {
 		h, run := p.applying(), &p.jobs[len(p.states)].run.Run
 		run.Flusher, run.Cache = a, a.cache
-		run.Pauser, run.PauseBytes, run.Stopwatch = a, pauseBatches*a.batchBytes, a
+		run.Pauser, run.PauseBytes = a, pauseBatches*a.batchBytes
 		h.settling.add(a.unsynced.committed.Load()+1, run.Entries[len(run.Entries)-1].GetIndex(), a.store.config.Raft.Elapsed)
 		err := h.machine.Apply(run)
 		a.endJoin(h)

@@ -45,25 +45,9 @@ type pauses struct {
 	inRealTime bool
 	// since is the time of the first call of PauseIfDue after the last pause, or zero.
 	since time.Time
-
-	// began is the origin of [pauses.now] in a real store. The simulator has "simulated" instead.
-	began     time.Time
-	simulated time.Duration
-	// paused is the total time that the work at each depth has spent in pauses.
-	paused [maxPaused + 1]time.Duration
 	// sleptAt is when shareCore last slept.
-	sleptAt time.Duration
+	sleptAt time.Time
 }
-
-func (p *pauses) now() time.Duration {
-	if p.inRealTime {
-		return time.Since(p.began)
-	}
-	return p.simulated
-}
-
-// Worked implements fsm.Stopwatch. In the simulator, the work before each pause counts as pauseInterval.
-func (a *applier) Worked() time.Duration { return a.pauses.now() - a.pauses.paused[a.pauses.depth] }
 
 var errFaultInPause = errors.New("the store has failed during a pause")
 
@@ -73,9 +57,6 @@ func (a *applier) Pause() error {
 	p := &a.progress[a.pauses.depth]
 	a.pauses.counts[p.applying().shard]++
 	a.pauses.since = time.Time{}
-	a.pauses.simulated += pauseInterval
-	began := a.pauses.now()
-	defer func() { a.pauses.paused[a.pauses.depth] += a.pauses.now() - began }()
 	a.step.Advance()
 	a.pauses.shareCore()
 	if a.pauses.depth == maxPaused {
@@ -139,9 +120,9 @@ func (a *applier) search(h *replicaHandle, read func(*fsm.Machine) error) error 
 // It sleeps at most once per pauseInterval of work. Pauses that follow counted bytes can be 0.1 ms apart, and the timer
 // slack stretches a sleep to 4 ms. The op would then take 40 times as long as on a store that does not sleep.
 func (p *pauses) shareCore() {
-	if p.inRealTime && p.now()-p.sleptAt >= pauseInterval && runtime.GOMAXPROCS(0) == 1 {
+	if p.inRealTime && time.Since(p.sleptAt) >= pauseInterval && runtime.GOMAXPROCS(0) == 1 {
 		time.Sleep(time.Millisecond) // One millisecond is the shortest sleep that Go offers in an otherwise idle process.
-		p.sleptAt = p.now()
+		p.sleptAt = time.Now()
 	}
 }
 

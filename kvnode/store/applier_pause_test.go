@@ -162,7 +162,7 @@ func TestOnOneCoreALongOpSleepsByItsTimeAndNotByItsPauses(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		x := newPauseRig(t)
-		x.pauses.inRealTime, x.pauses.began = true, time.Now().Add(-time.Hour)
+		x.pauses.inRealTime, x.pauses.sleptAt = true, time.Now().Add(-time.Hour)
 		began := time.Now()
 		x.post(x.long(2), x.short(3))
 		x.want(t, "short 3", "long 2")

@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"time"
-
 	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -17,45 +15,28 @@ type Cost struct {
 	// CreatedBytes counts the bytes that the command has generated instead of receiving them from the client. For
 	// example, SetRange generates zeros to pad a string.
 	CreatedBytes uint32
-	// Took is the time that the command has taken on this replica, by Run.Stopwatch. Unlike Work, it includes whatever
-	// the engine had to do. It is zero for plain puts, whose size shows their cost.
-	Took time.Duration
-	// Long says that the command has offered to pause. Otherwise a high Took may only mean that the CPU was taken away.
-	Long bool
 }
-
-// Stopwatch measures the time for which a state machine works. It leaves out the time of its pauses.
-type Stopwatch interface{ Worked() time.Duration }
 
 // costMark holds the readings from which a command's [Cost] is measured.
 type costMark struct {
-	work      int
-	changes   int
-	parts     int       // of a batch or a transaction
-	stopwatch Stopwatch // nil if the command is not timed
-	worked    time.Duration
+	work    int
+	changes int
+	parts   int // of a batch or a transaction
 }
 
 // beginCost starts to measure the cost of a command. Pass its result to Machine.cost.
-func (m *Machine) beginCost(c *command.Command, stopwatch Stopwatch) costMark {
-	m.evaluator.Copied, m.evaluator.Created, m.glancedBytes, m.pauses.reports, m.pauses.offered = 0, 0, 0, 0, false
-	mark := costMark{work: m.evaluator.Work, changes: m.bufferedChanges(), parts: len(c.Writes)}
-	if stopwatch != nil && !m.outcomeUnused && !c.OnlyPuts() {
-		mark.stopwatch, mark.worked = stopwatch, stopwatch.Worked()
-	}
-	return mark
+func (m *Machine) beginCost(c *command.Command) costMark {
+	m.evaluator.Copied, m.evaluator.Created, m.glancedBytes, m.pauses.reports = 0, 0, 0, 0
+	return costMark{work: m.evaluator.Work, changes: m.bufferedChanges(), parts: len(c.Writes)}
 }
 
 // cost returns the cost of the command that has run since beginCost.
 func (m *Machine) cost(mark costMark) Cost {
 	e := &m.evaluator
 	furtherKeys := max(1, mark.parts, m.bufferedChanges()-mark.changes) - 1
-	cost := Cost{CreatedBytes: uint32(e.Created), Long: m.pauses.offered}
+	cost := Cost{CreatedBytes: uint32(e.Created)}
 	cost.Work = work.Op(e.Work-mark.work-e.Copied) + work.Bytes(e.Copied+int(m.glancedBytes)) +
 		work.Units(furtherKeys)*work.Key + work.Units(m.pauses.reports)*engine.MovesPerReport*work.Move
-	if mark.stopwatch != nil {
-		cost.Took = mark.stopwatch.Worked() - mark.worked
-	}
 	return cost
 }
 
@@ -86,8 +67,7 @@ type pauses struct {
 	// only the B+tree nodes of collections are counted. If atRecords is set, the records of user keys count too. It
 	// is set during a command with very many keys.
 	atRecords bool
-	offered   bool // the current command has called the pauser
-	reports   int  // of the current command's iterators
+	reports   int // of the current command's iterators
 }
 
 // count keeps a long command from blocking other shards. Call it with each B+tree node or value that is read. It
@@ -97,7 +77,7 @@ func (p *pauses) count(node []byte) error {
 	if p.readBytes < p.everyBytes || p.pauser == nil {
 		return nil
 	}
-	p.readBytes, p.offered = 0, true
+	p.readBytes = 0
 	return p.pauser.Pause()
 }
 
@@ -128,7 +108,6 @@ func (p *pauses) ifDue() error {
 	if p.pauser == nil {
 		return nil
 	}
-	p.offered = true
 	return p.pauser.PauseIfDue()
 }
 

@@ -340,7 +340,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		m.outcomeUnused, m.lastCommand = len(proposals) == 0, n == h.Count-1
 		m.overlay.commit = uint32(n)
 		m.notePastExpiries(&c)
-		mark := m.beginCost(&c, run.Stopwatch)
+		mark := m.beginCost(&c)
 		outcome, err := m.applyOnce(&c, e.GetIndex())
 		m.frozen = freezeClock{}
 		if err != nil {

@@ -20,7 +20,6 @@ type Run struct {
 	// have been read.
 	Pauser     Pauser
 	PauseBytes int
-	Stopwatch  Stopwatch // may be nil
 
 	// Machine.Apply sets the fields below.
 
