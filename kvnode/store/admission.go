@@ -365,6 +365,9 @@ func (a *workerAdmission) tick() {
 		if len(f.bills) > 0 {
 			f.settleBills(appliedByMajority(h), a.worker.ticks)
 		}
+		if f.class.openEnded && f.owed >= heavyWork() && a.othersAwaitMajority(h) {
+			a.postponeRest(f.user) // The followers are still at work, so the others have no gap yet.
+		}
 		if len(f.waiting) == 0 {
 			f.width = max(f.width/2, f.running, 1)
 		}

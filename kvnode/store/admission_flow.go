@@ -64,8 +64,9 @@ type share struct {
 	runningWork          work.Units
 	// turn is used by a namespace.
 	turn turn
-	// debt is used by a user. It is the work of open-ended turns for which the user has yet to rest.
-	debt work.Units
+	// A user's debt is the work of open-ended turns for which it has yet to rest. The rest begins after workedTick.
+	debt       work.Units
+	workedTick uint64
 }
 
 // writeClass tells apart the writes of a tenant that must not wait for each other.

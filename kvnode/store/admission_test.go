@@ -210,6 +210,26 @@ func TestABurstOfUnknownCostEntersOneAtATimeAndIsBlamed(t *testing.T) {
 	})
 }
 
+func TestAUserRestsAfterExpensiveWrites(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newTenantsRig(t)
+		listed := &kvpb.RangeCondition{Prefix: []byte(greedyPrefix + "large")}
+		for i := range 20 {
+			key := fmt.Sprint(greedyPrefix, "large", 10+i)
+			put := x.ask(1, putCall(key, strings.Repeat("v", 1<<20))).GetPut()
+			listed.Records = append(listed.Records, &kvpb.KeyVersion{Key: []byte(key), Version: put.GetVersion()})
+		}
+		x.ask(1, putCall(quietPrefix, "v"))
+		began, cost := time.Now(), work.Units(0)
+		for range 20 { // They take no virtual time themselves.
+			cost += work.Units(x.call(x.at, 1, comparison(listed)).GetWork())
+		}
+		if rested, worked := time.Since(began), time.Duration(cost/work.Millisecond)*time.Millisecond; rested < worked*3/4 || rested > 3*worked {
+			t.Errorf("the user has rested %v for %v of work", rested, worked)
+		}
+	})
+}
+
 func TestCheapOpenEndedWritesShareEntries(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		x := newTenantsRig(t)

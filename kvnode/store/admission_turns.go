@@ -69,13 +69,24 @@ func (a *workerAdmission) endTurn(r *Request, cost work.Units) {
 	a.turns.Charge(f.tenant, cost-r.ticket.expected)
 	if f.class.openEnded && cost >= heavyWork() {
 		f.user.debt = min(f.user.debt+cost, maxRestTicks*a.workOfTick())
+		a.postponeRest(f.user)
 	}
 }
 
-// rest takes a tick off the debt of each user that has no turn.
+// postponeRest keeps the current tick from counting as rest for a user that must wait.
+func (a *workerAdmission) postponeRest(user *share) {
+	if user.debt >= a.workOfTick() {
+		user.workedTick = a.worker.ticks
+	}
+}
+
+// rest takes a tick off the debt of each user that has no turn, and has not worked since the previous tick.
 func (a *workerAdmission) rest() {
 	for t, user := range a.flows.users {
-		if turn := &user.namespace.turn; user.debt > 0 && (!turn.isTaken(a.worker.ticks) || turn.write.tenant != t) {
+		if user.debt == 0 || a.worker.ticks <= user.workedTick+1 {
+			continue
+		}
+		if turn := &user.namespace.turn; !turn.isTaken(a.worker.ticks) || turn.write.tenant != t {
 			user.debt = max(0, user.debt-a.workOfTick())
 		}
 	}
