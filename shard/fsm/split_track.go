@@ -69,6 +69,7 @@ func (t *Track) Flush(m *Machine, b engine.Batch) error {
 		change := &m.counters.changes[i]
 		m.value = change.appendTo(m.value[:0])
 		tracked.append(trackedCount, change.namespace.key, m.value)
+		tracked.closeIfFull()
 	}
 	if err := m.Flush(tracked); err != nil {
 		return err
@@ -82,6 +83,9 @@ func (t *Track) Flush(m *Machine, b engine.Batch) error {
 
 // trackedBatch wraps the engine batch of a shard that is being split. It forwards all writes, and also queues those
 // that must later be applied to the children.
+//
+// It copies a write before it passes anything on. A staged commit lets other shards run within any write to the engine
+// batch (R102), and those reuse the buffer that holds a large value (see [Machine.scratchFor]).
 type trackedBatch struct {
 	engine.Batch
 	track  *Track
@@ -89,13 +93,15 @@ type trackedBatch struct {
 }
 
 func (b *trackedBatch) Put(s engine.Space, key, value []byte) {
-	b.Batch.Put(s, key, value)
 	b.add(trackedPut, key, value)
+	b.Batch.Put(s, key, value)
+	b.closeIfFull()
 }
 
 func (b *trackedBatch) Delete(s engine.Space, key []byte) {
-	b.Batch.Delete(s, key)
 	b.add(trackedDelete, key, nil)
+	b.Batch.Delete(s, key)
+	b.closeIfFull()
 }
 
 func (b *trackedBatch) add(kind byte, key, value []byte) {
@@ -110,6 +116,9 @@ func (b *trackedBatch) append(kind byte, key, value []byte) {
 	if kind != trackedDelete {
 		b.record = appendSized(b.record, value)
 	}
+}
+
+func (b *trackedBatch) closeIfFull() {
 	if len(b.record) >= trackRecordBytes {
 		b.closeRecord()
 	}

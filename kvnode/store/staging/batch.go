@@ -91,7 +91,8 @@ func Begin(e engine.Engine, open engine.Batch, host Host) *Batch {
 	return &Batch{Batch: open, engine: e, host: host}
 }
 
-// Put adds a write, and may commit a part.
+// Put adds a write, and may commit a part. The host's other work then runs before Put returns. So the caller must not
+// read a buffer afterwards that it shares with that work.
 func (b *Batch) Put(s engine.Space, key, value []byte) {
 	b.add(write{space: s, key: key, value: value})
 }
