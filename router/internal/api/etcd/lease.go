@@ -7,12 +7,14 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -150,34 +152,85 @@ func (l leaseService) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 		return nil, err
 	}
 	defer done()
-	// The keys come first, so that a lease which ends meanwhile is reported as unknown, and not with a part of its keys.
-	var keys [][]byte
+	reply := reader{ctx: ctx, space: sp}
+	defer reply.release()
+	var state leaseState
 	if r.Keys {
-		start, end := sp.keys.Attachments(r.ID)
-		reply := reader{ctx: ctx, space: sp}
-		defer reply.release()
-		if err := reply.list(start, end, func(record []byte) { keys = append(keys, sp.keys.KeyOfAttachment(record)) }); err != nil {
-			return nil, toEtcd(err)
-		}
-		if err := authorizeKeys(ctx, "lease_time_to_live", access.Read, keys); err != nil {
-			return nil, err
-		}
+		state, err = reply.leaseWithKeys(r.ID)
+	} else {
+		state, err = sp.readLease(ctx, r.ID)
 	}
-	h, records, err := sp.fetch(ctx, sp.keys.Lease(r.ID), sp.keys.Timer(r.ID))
 	if err != nil {
 		return nil, toEtcd(err)
 	}
-	response := &pb.LeaseTimeToLiveResponse{Header: l.server.header(sp, h.Revision), ID: r.ID, TTL: -1}
-	if !records[0].Found {
+	if r.Keys {
+		if err := authorizeKeys(ctx, "lease_time_to_live", access.Read, state.keys); err != nil {
+			return nil, err
+		}
+	}
+	response := &pb.LeaseTimeToLiveResponse{Header: l.server.header(sp, state.head.Revision), ID: r.ID, TTL: -1}
+	if !state.lease.Found {
 		return response, nil
 	}
-	lease, err := core.DecodeLease(records[0].Value)
+	lease, err := core.DecodeLease(state.lease.Value)
 	if err != nil {
 		return nil, toEtcd(err)
 	}
 	// etcd rounds down, and some time has always passed there, so a new lease has one second less than it was granted.
-	response.TTL, response.GrantedTTL, response.Keys = min(int64(records[1].TtlMs/1000), lease.TTL-1), lease.TTL, keys
+	response.TTL, response.GrantedTTL, response.Keys = min(int64(state.timer.TtlMs/1000), lease.TTL-1), lease.TTL, state.keys
 	return response, nil
+}
+
+// leaseState has the records of a lease, and the progress of the etcd's divided work.
+type leaseState struct {
+	head                   head
+	lease, timer, progress *kvpb.GetResponse
+	keys                   [][]byte
+}
+
+// readLease leaves out the keys.
+func (s *space) readLease(ctx context.Context, id int64) (leaseState, error) {
+	h, records, err := s.fetch(ctx, s.keys.Lease(id), s.keys.Timer(id), s.keys.Progress())
+	if err != nil {
+		return leaseState{}, err
+	}
+	return leaseState{head: h, lease: records[0], timer: records[1], progress: records[2]}, nil
+}
+
+// leaseWithKeys never returns a part of a divided revision (E21). Attachments have no history to rewind, so it waits for
+// such work, and lists them again if a step may have changed them meanwhile.
+//
+// The result's records are from after the list. So a lease that ends meanwhile is unknown, and has no partial list.
+func (r *reader) leaseWithKeys(id int64) (leaseState, error) {
+	s, since := r.space, time.Now()
+	start, end := s.keys.Attachments(id)
+	for {
+		before, err := s.readLease(r.ctx, id)
+		if err != nil {
+			return leaseState{}, err
+		}
+		if !before.head.Divided {
+			var keys [][]byte
+			if err := r.list(start, end, func(record []byte) { keys = append(keys, s.keys.KeyOfAttachment(record)) }); err != nil {
+				return leaseState{}, err
+			}
+			after, err := s.readLease(r.ctx, id)
+			if err != nil || after.hasNoStepSince(&before) {
+				after.keys = keys
+				return after, err
+			}
+			r.release()
+		}
+		if err := s.awaitTurn(r.ctx, since); err != nil {
+			return leaseState{}, err
+		}
+	}
+}
+
+// hasNoStepSince reports whether the lease's keys were free of pending changes between two reads. Each step writes the
+// progress, and also the lease if it changes its keys.
+func (l *leaseState) hasNoStepSince(before *leaseState) bool {
+	return !l.head.Divided && (l.progress.Version == before.progress.Version || l.lease.Version == before.lease.Version)
 }
 
 // LeaseLeases lists the leases in the order of their IDs.

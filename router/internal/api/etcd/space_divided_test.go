@@ -64,3 +64,30 @@ func TestClientsSeeADividedDeletionAsOneRevision(t *testing.T) {
 		}
 	})
 }
+
+func TestALeaseListsNoPartOfADividedDeletion(t *testing.T) {
+	t.Cleanup(threshold.UseTiny())
+	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
+		f.grant(1, 10)
+		for _, key := range []string{"k1", "k2", "k3", "k4", "k5", "z"} {
+			_, err := f.kv.Put(f.ctx, &pb.PutRequest{Key: []byte(key), Lease: 1})
+			f.check(err)
+		}
+		f.wantLease(1, "9 of 10 s, [k1 k2 k3 k4 k5 z]")
+		f.shard.intercept(func(_ *kvpb.Request, apply func() *kvpb.Response) *kvpb.Response {
+			response := apply()
+			if out, _ := core.DecodeOutcome(response.GetGeneric().GetText()); out.Pending {
+				time.Sleep(100 * time.Millisecond) // in virtual time
+			}
+			return response
+		})
+		deleted := make(chan error)
+		go func() {
+			_, err := f.kv.DeleteRange(f.ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+			deleted <- err
+		}()
+		synctest.Wait()
+		f.wantLease(1, "9 of 10 s, [z]")
+		f.check(<-deleted)
+	})
+}
