@@ -85,8 +85,8 @@ func (q *Queue[T]) Pop(mayStart func(Tenant, T) bool) (item T, t Tenant, ok bool
 // Charge adds work to what a tenant has had. A negative amount corrects an estimate that was too high.
 func (q *Queue[T]) Charge(t Tenant, amount Units) {
 	namespace := q.namespaces.of(t.Namespace)
-	namespace.used += amount
-	namespace.holds.of(t.User).used += amount
+	q.namespaces.add(namespace, amount)
+	namespace.holds.add(namespace.holds.of(t.User), amount)
 }
 
 // Remove takes out the items for which gone returns true. gone must not use the queue.

@@ -1,6 +1,7 @@
 package work
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 )
@@ -111,5 +112,42 @@ func TestALoneTenantAllocatesNothing(t *testing.T) {
 	})
 	if allocations > 0 {
 		t.Errorf("%v allocations for each item", allocations)
+	}
+}
+
+func TestTheHeaviestTenantFollowsChargesRefundsAndSweeps(t *testing.T) {
+	var q Queue[Units]
+	random := rand.New(rand.NewPCG(1, 2))
+	for step := range 20_000 {
+		tenant := Tenant{Namespace: random.Uint32N(uint32(2 + step/50))}
+		switch random.IntN(4) {
+		case 0:
+			q.Push(tenant, Request)
+			serve(&q, 1)
+		case 1:
+			q.Charge(q.Heaviest(), -Request)
+		default:
+			q.Charge(tenant, Units(random.IntN(2))*Request)
+		}
+		most := q.namespaces.byID[q.Heaviest().Namespace]
+		for _, other := range q.namespaces.byID {
+			if other.used > most.used || (other.used == most.used && other.id < most.id) {
+				t.Fatalf("step %d: the heaviest is %d with %d units, but %d has %d", step, most.id, most.used, other.id, other.used)
+			}
+		}
+	}
+}
+
+// BenchmarkHeaviestOfManyTenants is the step of a read that has waited, in a store that has seen 1,000 tenants.
+func BenchmarkHeaviestOfManyTenants(b *testing.B) {
+	var q Queue[Units]
+	for id := range uint32(1000) {
+		q.Charge(Tenant{Namespace: id}, Request)
+	}
+	for b.Loop() {
+		q.Push(ann, Request)
+		cost, tenant, _ := q.Pop(nil)
+		q.Heaviest()
+		q.Charge(tenant, cost)
 	}
 }

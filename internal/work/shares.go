@@ -20,6 +20,8 @@ type shares[V any] struct {
 	// floor is the most that a share had used when its turn came. A share that was idle continues from here.
 	floor   Units
 	sweepAt int
+	// most is the heaviest share, or nil if that must be searched again. Every request that has waited asks for it.
+	most *share[V]
 }
 
 type share[V any] struct {
@@ -38,9 +40,19 @@ func (s *shares[V]) of(id uint32) *share[V] {
 		s.byID[id] = sh
 	}
 	if sh.waiting == 0 {
-		sh.used = max(sh.used, s.floor)
+		s.add(sh, max(0, s.floor-sh.used))
 	}
 	return sh
+}
+
+func (s *shares[V]) add(sh *share[V], amount Units) {
+	sh.used += amount
+	switch {
+	case sh == s.most && amount < 0:
+		s.most = nil
+	case s.most != nil && sh.outweighs(s.most):
+		s.most = sh
+	}
 }
 
 func (s *shares[V]) makeRoom() {
@@ -52,7 +64,7 @@ func (s *shares[V]) makeRoom() {
 	}
 	forgive := len(s.byID)-len(s.active) >= maxDebtors
 	maps.DeleteFunc(s.byID, func(_ uint32, sh *share[V]) bool { return sh.waiting == 0 && (forgive || sh.used <= s.floor) })
-	s.sweepAt = 2 * len(s.byID)
+	s.sweepAt, s.most = 2*len(s.byID), nil
 }
 
 // next returns the active share that has used least, among those that are eligible. It is the last one for which
@@ -86,12 +98,19 @@ func (s *shares[V]) deactivate(sh *share[V]) {
 	s.active = slices.Delete(s.active, at, at+1)
 }
 
-// heaviest prefers the lower ID among equals, so that the order of the map cannot affect the simulator.
-func (s *shares[V]) heaviest() (most *share[V]) {
+func (s *shares[V]) heaviest() *share[V] {
+	if s.most != nil {
+		return s.most
+	}
 	for _, sh := range s.byID {
-		if most == nil || sh.used > most.used || (sh.used == most.used && sh.id < most.id) {
-			most = sh
+		if s.most == nil || sh.outweighs(s.most) {
+			s.most = sh
 		}
 	}
-	return most
+	return s.most
+}
+
+// outweighs prefers the lower ID among equals, so that the order of the map cannot affect the simulator.
+func (sh *share[V]) outweighs(other *share[V]) bool {
+	return sh.used > other.used || (sh.used == other.used && sh.id < other.id)
 }
