@@ -45,7 +45,10 @@ func onlyAdds(current, next *pdpb.AccessPolicy) bool {
 		if old == nil {
 			return !mayMoveClients(u)
 		}
-		u.Grants, u.Passwords, u.Tokens = keepKnown(u.Grants, old.Grants), keepKnown(u.Passwords, old.Passwords), keepKnown(u.Tokens, old.Tokens)
+		u.Grants, u.Tokens = keepKnown(u.Grants, old.Grants), keepKnown(u.Tokens, old.Tokens)
+		if u.Name != DefaultUser { // A router that lacks its password calls it wrong, so the client would try no other router.
+			u.Passwords = keepKnown(u.Passwords, old.Passwords)
+		}
 		u.Roles = slices.DeleteFunc(u.Roles, func(role string) bool { return !slices.Contains(old.Roles, role) })
 		return false
 	})

@@ -61,6 +61,14 @@ func TestOnlyHarmlessChangesCountAsAdditions(t *testing.T) {
 	}
 }
 
+func TestAPasswordOfTheDefaultUserIsNoAddition(t *testing.T) {
+	current := &pdpb.AccessPolicy{Users: []*pdpb.User{{Name: DefaultUser}}}
+	next := edited(current, func(p *pdpb.AccessPolicy) { p.Users[0].Passwords = []*pdpb.Secret{{Id: "one"}} })
+	if got := TrailingAdditions(next); got != 0 {
+		t.Errorf("%d additions, want 0", got)
+	}
+}
+
 func TestAdditionsAddUpUntilAnotherChange(t *testing.T) {
 	p := &pdpb.AccessPolicy{}
 	for _, name := range []string{"a", "b"} {

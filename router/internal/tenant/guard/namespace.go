@@ -99,11 +99,11 @@ func (g *Guard) Throttles(namespace string) bool {
 // withDefault gives a client its default namespace, unless the client already has one. v holds the client's
 // permissions, and is never modified: any change is made in a copy. The lock c.mu must be held.
 func (c *Caller) withDefault(v *view) *view {
+	if c.credentials == nil && c.guard.mayLackOwner(v.state, c.certificate) {
+		return &view{state: v.state, err: ErrBehind}
+	}
 	if c.protocol.Records != nil && c.credentials == nil {
 		if err := v.state.policy.CheckTenantCertificate(c.certificate); err != nil {
-			if c.guard.isBehind(v.state) {
-				err = ErrBehind
-			}
 			return &view{state: v.state, err: err}
 		}
 	}

@@ -3,6 +3,7 @@ package guard
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"time"
 
@@ -92,6 +93,11 @@ func lacks(p *access.Policy, revision uint64) bool { return p != nil && p.Record
 // default user is never such an addition.
 func (g *Guard) mayLack(s *state, c *access.Credentials) bool {
 	return c != nil && g.isBehind(s) && (access.IsToken(c.Secret) || cmp.Or(c.User, access.DefaultUser) != access.DefaultUser)
+}
+
+// mayLackOwner is like mayLack for a certificate, which may be nil. Any new user owns the certificates with its name.
+func (g *Guard) mayLackOwner(s *state, cert *x509.Certificate) bool {
+	return cert != nil && g.isBehind(s) && s.policy.Certificate(cert).User == ""
 }
 
 func (g *Guard) isBehind(s *state) bool { return lacks(s.policy, g.announced.Load()) }

@@ -1,6 +1,9 @@
 package guard_test
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"strings"
 	"testing"
@@ -89,9 +92,18 @@ func TestARouterThatMissesOnlyAdditionsServesTheClientsThatItKnows(t *testing.T)
 
 		// An open cluster must not serve the new tenant in the root.
 		tenant := access.Credentials{User: "tenant", Secret: "new"}
+		certified := func(name string) func(*guard.Caller) {
+			chain := []*x509.Certificate{{Subject: pkix.Name{CommonName: name}}}
+			return func(c *guard.Caller) {
+				c.Logout()
+				c.Present(&tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}, "")
+			}
+		}
 		for how, arrive := range map[string]func(*guard.Caller){
-			"presents credentials":  func(c *guard.Caller) { c.PresentCredentials(tenant) },
-			"selects the namespace": func(c *guard.Caller) { c.Select([]string{"tenant"}, nil, nil) },
+			"has a certificate with its name": certified("tenant"),
+			"has an issued certificate":       certified(access.TenantCertificateName("tenant")),
+			"presents credentials":            func(c *guard.Caller) { c.PresentCredentials(tenant) },
+			"selects the namespace":           func(c *guard.Caller) { c.Select([]string{"tenant"}, nil, nil) },
 		} {
 			other := connect(g)
 			arrive(other)
