@@ -56,6 +56,8 @@ type replicaAdmission struct {
 	waitingBytes int64 // of all its flows
 	debtors      int   // the flows with bills
 	turn         turn
+	// applied sums the work of the commands that this replica has proposed and applied.
+	applied work.Units
 	// quickestMs is one more than the least time from admission to applying, or zero before the first sample.
 	quickestMs uint64
 	// sampledTick is when a follower last looked at the tenant of an entry.
@@ -72,6 +74,7 @@ type ticket struct {
 	size, expected work.Units
 	sinceMs        uint64 // when the write began to wait, and later when it was admitted
 	tookTurn       bool
+	appliedBefore  work.Units // replicaAdmission.applied when the write was admitted
 	// behind is another tenant's heavy write that was running in the shard at that time.
 	behind *Request
 
@@ -230,6 +233,7 @@ func appliedByMajority(h *replicaHandle) uint64 {
 func (a *workerAdmission) start(f *flow, r *Request, nowMs uint64) {
 	t := r.ticket
 	t.flow, t.expected, t.sinceMs = f, f.expect(r), nowMs
+	t.appliedBefore = f.replica.admission.applied
 	f.addRunning(1, t.expected)
 	if ahead := f.replica.admission.turn.write; ahead != nil && ahead.tenant != r.tenant && !r.ticket.tookTurn {
 		t.behind = ahead
@@ -297,6 +301,7 @@ func (a *workerAdmission) noteApplied(h *replicaHandle, run *shard.Apply) {
 	if len(run.Bound) == 0 {
 		return
 	}
+	a.measureBacklog(h, run)
 	billsPuts := a.othersAwaitMajority(h) // Otherwise R44 and R52 bound them, because their size shows their cost.
 	for _, bound := range run.Bound {
 		for _, p := range bound.Proposals {

@@ -19,6 +19,7 @@ type metrics struct {
 	responseSyncs   prometheus.Counter
 	syncLagRefusals prometheus.Counter
 	pacedWrites     prometheus.Counter
+	backlog         prometheus.Histogram
 
 	snapshotsSent     prometheus.Counter
 	snapshotsFailed   prometheus.Counter
@@ -95,6 +96,11 @@ func newMetrics(r prometheus.Registerer, quiesced, skew func() float64) *metrics
 		responseSyncs:   counter("response_syncs_total", "Syncs that responses waited for, here or at a leader. One sync serves all that wait."),
 		pacedWrites:     counter("paced_writes_total", "Writes that waited at least 5 ms for their tenant's share of the store, or for most replicas to apply its earlier writes."),
 		syncLagRefusals: counter("sync_lag_refusals_total", "Writes refused because most replicas had not synced earlier ones for 2 s, or could not."),
+
+		backlog: f.NewHistogram(prometheus.HistogramOpts{
+			Namespace: "miruvor", Subsystem: "store", Name: "backlog_request_units", Buckets: prometheus.ExponentialBuckets(128, 2, 11),
+			Help: "Work that a leader applied from a write's admission until that write was done, if it was 64 or more. Other tenants of the shard wait for it.",
+		}),
 
 		leasedReads: counter("leased_reads_total", "Reads that were served under a lease."),
 		lapsedReads: counter("lapsed_reads_total", "Reads that fell back to ReadIndex because their lease expired."),

@@ -159,6 +159,7 @@ func (s *starter) startStore(ctx context.Context, n int) error {
 	}
 	name := storeName(n)
 	store := s.planner.Store(launch.Daemon{DataDir: name, PD: s.cluster.pds[0]})
+	s.cluster.StoreMetrics = append(s.cluster.StoreMetrics, store.MetricsAddr)
 	if !s.LogOnDisk {
 		store.RaftLogDir = h.raftLogs + "/" + name
 	}

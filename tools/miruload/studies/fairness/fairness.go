@@ -23,11 +23,13 @@ func Study(r *runner.Runner) runner.Study {
 floods, deletes and compares ranges, lists, writes large values, runs scripts,
 flushes, lets many keys expire, or watches, through each protocol that can.
 Quiet tenants put and get small keys in its namespace, in its shard, on its
-stores and at its router. Fails if one of them gets an error.`,
+stores and at its router. Fails if one of them gets an error, or if a shard's
+log holds more work than --max-backlog.`,
 		Flags: func(f *runner.Flags) {
 			f.StringVar(&s.match, "only", "", "run only the cases whose name contains this `text`")
 			runner.Number(f, &s.size.keys, "elements", 100_000, "keys of a large range; the long list has ten times as many elements")
 			runner.Number(f, &s.size.clients, "clients", 128, "callers of the greedy tenant, in the cases with many")
+			runner.Number(f, &s.maxBacklog, "max-backlog", 0, "most request units that a write may wait for in a log; 0 allows any").AtLeast(0)
 			runner.Number(f, &s.Window, "duration", 4*time.Second, "least time of each case")
 		},
 		Run: s.run,
@@ -36,8 +38,9 @@ stores and at its router. Fails if one of them gets an error.`,
 
 type study struct {
 	*runner.Runner
-	match string
-	size  size
+	match      string
+	size       size
+	maxBacklog int
 
 	running *cluster.Cluster
 	table   result.Table
@@ -57,7 +60,8 @@ func (s *study) run(ctx context.Context) (_ *result.Study, err error) {
 		return nil, fmt.Errorf("add the tenants: %w", err)
 	}
 	s.table = result.Table{Title: "Quiet tenants", Numbers: 1, Intro: "Each place shows the p99 of the quiet tenant's calls. " +
-		"The ratio divides the worst of them by the worst without a greedy tenant."}
+		"The ratio divides the worst of them by the worst without a greedy tenant. " +
+		"The backlog is the most work that a write waited for in a shard's log, in request units, rounded up to a power of two."}
 	err = s.measureAll(ctx)
 	return &result.Study{Title: "Fairness", Tables: []result.Table{s.table}, Intro: []string{fmt.Sprintf(
 		"For at least %v a case, each quiet tenant starts %d puts and gets a second through the greedy tenant's protocol, "+
@@ -89,13 +93,16 @@ func (s *study) measureAll(ctx context.Context) error {
 			if err := o.quietError(); err != nil {
 				failures = append(failures, fmt.Sprintf("%s: %v", name, err))
 			}
+			if s.maxBacklog > 0 && o.backlog > float64(s.maxBacklog) {
+				failures = append(failures, fmt.Sprintf("%s: a backlog of up to %.0f request units", name, o.backlog))
+			}
 		}
 	}
 	switch {
 	case len(s.table.Rows) == 0:
 		return fmt.Errorf("no case has %q in its name: try a protocol such as etcd, or a word such as deletion", s.match)
 	case len(failures) > 0:
-		return runner.CheckError{Err: fmt.Errorf("quiet tenants got errors:\n%s", strings.Join(failures, "\n"))}
+		return runner.CheckError{Err: fmt.Errorf("quiet tenants were disturbed:\n%s", strings.Join(failures, "\n"))}
 	}
 	return nil
 }
@@ -115,7 +122,8 @@ func (s *study) addRow(name string, o, undisturbed *outcome) {
 	}
 	runner.AddRow(&s.table, append(cells,
 		runner.Text("ratio", report.Figure(float64(o.worst(99))/float64(undisturbed.worst(99)))),
-		runner.Text("slowest", report.Micros(o.worst(100).Microseconds())))...)
+		runner.Text("slowest", report.Micros(o.worst(100).Microseconds())),
+		runner.Text("backlog", fmt.Sprintf("%.0f", o.backlog)))...)
 	s.Say("%s", strings.Join(s.table.Rows[len(s.table.Rows)-1], "  "))
 	if o.greedy.lastErr != nil {
 		s.Say("  last refusal: %v", o.greedy.lastErr)

@@ -23,6 +23,8 @@ const (
 type outcome struct {
 	greedy tally
 	quiet  []*tally // by place; nil where the place does not apply
+	// backlog bounds the work, in request units, that a write can have waited for in a shard's log.
+	backlog float64
 }
 
 func (o *outcome) worst(percent int) (worst time.Duration) {
@@ -73,6 +75,11 @@ func (s *study) measure(ctx context.Context, p protocol, b behaviour) (*outcome,
 		}
 	}
 
+	before, err := s.readBacklogs(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	var probes, callers sync.WaitGroup
 	done, until := make(chan struct{}), time.Now().Add(s.Window)
 	for t, c := range quiet {
@@ -91,9 +98,14 @@ func (s *study) measure(ctx context.Context, p protocol, b behaviour) (*outcome,
 	err = runner.Sleep(ctx, time.Until(until))
 	close(done)
 	probes.Wait()
-	if err == nil && b.callers > 0 && o.greedy.failed == len(o.greedy.took) && !b.endless {
-		err = fmt.Errorf("no call of the greedy tenant has succeeded: %w", o.greedy.lastErr)
+	if err != nil {
+		return nil, err
 	}
+	if b.callers > 0 && o.greedy.failed == len(o.greedy.took) && !b.endless {
+		return nil, fmt.Errorf("no call of the greedy tenant has succeeded: %w", o.greedy.lastErr)
+	}
+	after, err := s.readBacklogs(ctx)
+	o.backlog = after.mostSince(before)
 	return o, err
 }
 
