@@ -69,9 +69,7 @@ local sum = 0 for i = 1, tonumber(ARGV[1]) do sum = sum + i end return 1`
 
 func redisBehaviours(s size) []behaviour {
 	return append(commonBehaviours(s),
-		behaviour{name: "long strings", callers: 1, call: func(ctx context.Context, c port, _ int) error {
-			return c.put(ctx, "string", text(min(60<<20, 630*s.keys)))
-		}},
+		behaviour{name: "long strings", callers: 1, call: repeats("SET", "string", text(min(60<<20, 630*s.keys)))},
 		behaviour{name: "LRANGE", callers: s.clients, prepare: pushes("read", text(1000), s.keys/14), call: repeats("LRANGE", "read", 0, -1)},
 		behaviour{name: "LREM", callers: s.clients, prepare: pushes("searched", "job:1234", 10*s.keys), call: repeats("LREM", "searched", 0, "absent")},
 		behaviour{name: "endless scripts", callers: s.few(), endless: true, call: repeats("EVAL", "while true do end", 1, "spun")},
