@@ -1,6 +1,7 @@
 package store
 
 import (
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -24,6 +25,14 @@ func (s *Store) checkPiece(h *replicaHandle, p *kvpb.TxnPiece) *kvpb.ErrorDetail
 		}
 	}
 	return nil
+}
+
+// dropEarlyDraft turns a piece of a string into a plain one while the shard's level is too low for a draft (C45), so that
+// routers need not know the level.
+func (h *replicaHandle) dropEarlyDraft(c *command.Command) {
+	if h.level.load() < level.StringDrafts {
+		c.ClearOfString()
+	}
 }
 
 // piecedMemory returns what the transaction needs that this request completes, or zero.

@@ -101,6 +101,7 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 		return d
 	}
 	h.dropEarlyLease(&r.proposal.Command)
+	h.dropEarlyDraft(&r.proposal.Command)
 	if ask := r.Call.GetSetFreeze(); ask != nil {
 		if d := h.admitFreeze(ask, &r.proposal.Command); d != nil {
 			return d

@@ -4035,7 +4035,10 @@ type TxnPiece struct {
 	// The leader checks them against its clock.
 	ExpiriesMs []uint64 `protobuf:"varint,7,rep,packed,name=expiries_ms,json=expiriesMs,proto3" json:"expiries_ms,omitempty"`
 	// In the last piece: the comparisons that name an absence, which the leader cannot find in the data.
-	Absences      []*Compare `protobuf:"bytes,8,rep,name=absences,proto3" json:"absences,omitempty"`
+	Absences []*Compare `protobuf:"bytes,8,rep,name=absences,proto3" json:"absences,omitempty"`
+	// The data has only bytes of a long string that the transaction puts, and the string's other bytes are in such pieces
+	// too. The shard may then write them to the string's bitmap at once. It may also ignore this field.
+	OfString      bool `protobuf:"varint,9,opt,name=of_string,json=ofString,proto3" json:"of_string,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4124,6 +4127,13 @@ func (x *TxnPiece) GetAbsences() []*Compare {
 		return x.Absences
 	}
 	return nil
+}
+
+func (x *TxnPiece) GetOfString() bool {
+	if x != nil {
+		return x.OfString
+	}
+	return false
 }
 
 // RangeCompare holds if the shard's live records from first to last, both included, have this number and
@@ -14115,7 +14125,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x03txn\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnRequestR\x03txn\x12\x14\n" +
 	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x123\n" +
 	"\x06ranges\x18\x03 \x03(\v2\x1b.miruvor.kv.v1.RangeCompareR\x06ranges\x12-\n" +
-	"\x05piece\x18\x04 \x01(\v2\x17.miruvor.kv.v1.TxnPieceR\x05piece\"\xe4\x01\n" +
+	"\x05piece\x18\x04 \x01(\v2\x17.miruvor.kv.v1.TxnPieceR\x05piece\"\x81\x02\n" +
 	"\bTxnPiece\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x06R\x02id\x12\x16\n" +
@@ -14125,7 +14135,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fmemory_bytes\x18\x06 \x01(\x04R\vmemoryBytes\x12\x1f\n" +
 	"\vexpiries_ms\x18\a \x03(\x04R\n" +
 	"expiriesMs\x122\n" +
-	"\babsences\x18\b \x03(\v2\x16.miruvor.kv.v1.CompareR\babsences\"s\n" +
+	"\babsences\x18\b \x03(\v2\x16.miruvor.kv.v1.CompareR\babsences\x12\x1b\n" +
+	"\tof_string\x18\t \x01(\bR\bofString\"s\n" +
 	"\fRangeCompare\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\fR\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\fR\x04last\x12\x18\n" +

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // Fence tells which of two instructions from placement drivers is newer. Fences are compared by the driver's term,
@@ -150,6 +151,9 @@ type Command struct {
 	// Watched holds the comparisons with a [Condition.Absence] of the transaction that a last TxnPiece completes. Only
 	// the leader needs them, so the field is not encoded in log entries.
 	Watched *[]Command
+	// Draft takes the place of the Value of a Put whose long string the pieces of its transaction have already written.
+	// Only [Joined.Parse] sets it.
+	Draft *collection.Draft
 }
 
 // Reads reports whether the command needs the key's previous record, for its outcome or to update the index of

@@ -50,8 +50,11 @@ func (c *Command) Level() level.Level {
 	case n > MaxTxnOps:
 		needed = max(needed, past.WideTxns)
 	}
-	if c.isLongPut() {
+	if c.IsLongPut() {
 		needed = max(needed, past.LongStrings)
+	}
+	if c.isPieceOfString() {
+		needed = max(needed, level.StringDrafts)
 	}
 	if c.Kind == Collection || c.Kind == CollectionRead {
 		needed = max(needed, collection.LevelOf(c.Value))

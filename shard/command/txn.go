@@ -63,7 +63,7 @@ func (c *Command) checkParts(inPieces bool) (size int, err error) {
 		if part.Kind.IsComparison() && i >= len(compares) {
 			return 0, fmt.Errorf("part %d: a comparison inside a branch", i)
 		}
-		if inPieces && part.isLongPut() {
+		if inPieces && part.IsLongPut() {
 			withoutValue := *part
 			withoutValue.Value = nil
 			part = &withoutValue

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,26 +14,48 @@ import (
 // one hash, and consists of comparisons followed by writes.
 //
 // Its encoding is one byte for Command.Atomic, and then those commands. Pieces may cut it at any byte. A TxnPiece has
-// the number in Command.Number, and the ID (u64), Last (u8) and the data in Command.Value.
+// the number in Command.Number, and the ID (u64), the flags (u8) and the data in Command.Value.
 type Piece struct {
 	ID     uint64
 	Number int
 	Last   bool
-	Data   []byte
+	// OfString says that Data has only bytes of the value of a long Put, whose other bytes are in such pieces too (C45).
+	OfString bool
+	Data     []byte
 }
 
-const pieceHeadBytes = 8 + 1
+const (
+	pieceFlagsAt   = 8
+	pieceHeadBytes = pieceFlagsAt + 1
+
+	lastPieceBit   = 1
+	stringPieceBit = 2
+)
 
 // Command returns the TxnPiece for p.
 func (p Piece) Command(key []byte) Command {
 	value := binary.LittleEndian.AppendUint64(make([]byte, 0, pieceHeadBytes+len(p.Data)), p.ID)
-	value = append(value, bitIf(p.Last, 1))
+	value = append(value, bitIf(p.Last, lastPieceBit)|bitIf(p.OfString, stringPieceBit))
 	return Command{Kind: TxnPiece, Key: key, Number: int64(p.Number), Value: append(value, p.Data...)}
 }
 
 // Piece decodes a valid TxnPiece.
 func (c *Command) Piece() Piece {
-	return Piece{ID: binary.LittleEndian.Uint64(c.Value), Number: int(c.Number), Last: c.Value[pieceHeadBytes-1] != 0, Data: c.Value[pieceHeadBytes:]}
+	return Piece{
+		ID: binary.LittleEndian.Uint64(c.Value), Number: int(c.Number), Data: c.Value[pieceHeadBytes:],
+		Last: c.Value[pieceFlagsAt]&lastPieceBit != 0, OfString: c.isPieceOfString(),
+	}
+}
+
+func (c *Command) isPieceOfString() bool {
+	return c.Kind == TxnPiece && len(c.Value) >= pieceHeadBytes && c.Value[pieceFlagsAt]&stringPieceBit != 0
+}
+
+// ClearOfString clears Piece.OfString, if c is a TxnPiece. The pieces still join to the same transaction.
+func (c *Command) ClearOfString() {
+	if c.isPieceOfString() {
+		c.Value[pieceFlagsAt] &^= stringPieceBit
+	}
 }
 
 func (c *Command) checkPiece() error {
@@ -41,6 +64,8 @@ func (c *Command) checkPiece() error {
 		return errors.New("a piece of a transaction takes no condition or epoch, and returns nothing")
 	case len(c.Value) < pieceHeadBytes || c.Number < 0 || c.Number >= maxPieces:
 		return fmt.Errorf("a piece of a transaction needs an ID, and a number below %d", maxPieces)
+	case c.isPieceOfString() && (c.Piece().Last || len(c.Value) > MaxEntryBytes):
+		return fmt.Errorf("a piece of a string has at most %d bytes, and is not the last of its transaction", MaxEntryBytes)
 	}
 	return CheckKey(c.Key)
 }
@@ -48,9 +73,44 @@ func (c *Command) checkPiece() error {
 // BeginPieced begins the encoding of a transaction in pieces. Command.AppendTo continues it.
 func BeginPieced(atomic bool) []byte { return []byte{bitIf(atomic, 1)} }
 
-// ParsePieced decodes and validates the joined data of all pieces. The result points into that data.
-func ParsePieced(data []byte, hash partition.Hash) (Command, error) {
-	d := Decoder{rest: data, format: Format}
+// AroundValue returns the encoding of a Put before and after the bytes of its value.
+func (c *Command) AroundValue() (before, after []byte) {
+	empty := *c
+	empty.Value = nil
+	encoded := empty.AppendTo(nil)
+	at := len(appendBytes([]byte{byte(c.Kind), c.flags()}, c.Key))
+	return binary.AppendUvarint(encoded[:at:at], uint64(len(c.Value))), encoded[at+1:]
+}
+
+// Joined is the encoding of a transaction, put together from its pieces. A Put whose value has become a
+// [collection.Draft] has an empty value in it.
+type Joined struct {
+	// Data gets the pieces without Piece.OfString appended, in order.
+	Data   []byte
+	drafts []joinedDraft
+}
+
+type joinedDraft struct {
+	draft *collection.Draft
+	at    int // the offset in Joined.Data of the empty value's length
+}
+
+// AddDraft takes the place of appending the pieces that have built the draft. It returns false unless they are
+// exactly one long value.
+func (j *Joined) AddDraft(d *collection.Draft) bool {
+	length := collection.BitmapLen(d.Head)
+	before, announced := bytes.CutSuffix(j.Data, binary.AppendUvarint(nil, uint64(length)))
+	if !announced || !isLongString(length) {
+		return false
+	}
+	j.drafts = append(j.drafts, joinedDraft{draft: d, at: len(before)})
+	j.Data = appendBytes(before, nil)
+	return true
+}
+
+// Parse decodes and validates the transaction. The result points into j.Data.
+func (j *Joined) Parse(hash partition.Hash) (Command, error) {
+	d := Decoder{rest: j.Data, format: Format}
 	c := Command{Kind: LargeTxn, Quiet: true, Atomic: d.byte() != 0}
 	// Counting first saves the garbage of a growing slice, which can be larger than the data.
 	for counter, part := d, new(Command); len(counter.rest) > 0; c.Number++ {
@@ -66,14 +126,22 @@ func ParsePieced(data []byte, hash partition.Hash) (Command, error) {
 		}
 	}
 	c.Writes = make([]Command, c.Number)
+	drafts := j.drafts
 	for i := range c.Writes {
-		d.command(&c.Writes[i])
+		part := &c.Writes[i]
+		d.command(part)
+		for ; len(drafts) > 0 && drafts[0].at < len(j.Data)-len(d.rest); drafts = drafts[1:] {
+			if part.Kind != Put || len(part.Value) > 0 || part.Draft != nil {
+				return Command{}, fmt.Errorf("%w: part %d has a long string that is not the value of a put", ErrMalformed, i)
+			}
+			part.Draft = drafts[0].draft
+		}
 	}
 	_, err := c.checkParts(true)
 	return c, errors.Join(d.err, err)
 }
 
-// isLongPut reports whether c puts a string that only a transaction in pieces can hold (C44).
-func (c *Command) isLongPut() bool {
-	return c.Kind == Put && len(c.Value) > MaxValue && len(c.Value) <= collection.MaxLongString
-}
+// IsLongPut reports whether c puts a string that only a transaction in pieces can hold (C44).
+func (c *Command) IsLongPut() bool { return c.Kind == Put && isLongString(len(c.Value)) }
+
+func isLongString(length int) bool { return length > MaxValue && length <= collection.MaxLongString }

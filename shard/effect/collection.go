@@ -27,6 +27,8 @@ type OpChange struct {
 	Edit []byte
 	// From is the source key of a rename. It is nil for any other op.
 	From []byte
+	// Draft is set if a Put gives the key a bitmap whose nodes are already stored (C45).
+	Draft *collection.Draft
 	// Work is the op's cost, measured in bytes. It counts towards the limit of the enclosing batch or transaction
 	// (C11).
 	Work int

@@ -307,6 +307,9 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 				return err
 			}
 		}
+		if c.Draft != nil {
+			storeDraft(&change, c.Draft)
+		}
 		out.Version, err = e.Store.Write(change)
 		out.Expiry = next.Expiry
 	}

@@ -31,6 +31,12 @@ func (e *Evaluator) storeAsBitmap(c *Change) error {
 	return err
 }
 
+// storeDraft is like storeAsBitmap, for a bitmap that the pieces of the transaction have built.
+func storeDraft(c *Change, d *collection.Draft) {
+	c.Record.Type, c.Record.Collection, c.Record.Value = collection.Bitmap, d.ID, d.Head
+	c.Op = &OpChange{Created: true, Draft: d}
+}
+
 // assembleBitmap returns a bitmap as one record, if a job may read it whole. Otherwise it returns r.
 func (e *Evaluator) assembleBitmap(key []byte, r *keys.Record) (*keys.Record, error) {
 	if e.LongStrings == nil || collection.BitmapLen(r.Value) > collection.MaxLongString {

@@ -36,7 +36,7 @@ func (m *Machine) writeCollection(c *effect.Change, wasOverdue bool) error {
 		if err != nil {
 			return err
 		}
-		m.discard(c.Key, old.Collection, children)
+		m.discard(partition.Of(c.Key), old.Collection, children)
 	}
 	if c.Op != nil && c.Kind != command.Put {
 		w.cause.op = c.Op.Code
@@ -45,6 +45,9 @@ func (m *Machine) writeCollection(c *effect.Change, wasOverdue bool) error {
 		if err := m.stageNodes(c.Key, &w.record, &c.Op.Changes); err != nil {
 			return err
 		}
+	}
+	if c.Op != nil && c.Op.Draft != nil {
+		m.adoptDraft(c.Op.Draft.ID)
 	}
 	if c.String != nil {
 		if err := m.stageNodes(c.Key, &w.record, &tree.Changes{Written: c.String.Chunks}); err != nil {
@@ -102,7 +105,7 @@ func (m *Machine) stageNodes(key []byte, head *keys.Record, op *tree.Changes) er
 	for _, number := range op.Freed {
 		m.trees.add(treeChange{key: keys.NodeKey(hash, id, number), deleted: true})
 	}
-	m.discard(key, id, op.Garbage)
+	m.discard(hash, id, op.Garbage)
 	return nil
 }
 

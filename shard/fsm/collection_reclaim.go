@@ -23,11 +23,10 @@ import (
 //
 // A node that stores a single large value has no children. If the list has only a few nodes, all of this kind, they
 // are deleted immediately.
-func (m *Machine) discard(key []byte, id uint64, numbers []uint64) {
+func (m *Machine) discard(hash partition.Hash, id uint64, numbers []uint64) {
 	if len(numbers) == 0 {
 		return
 	}
-	hash := partition.Of(key)
 	if len(numbers) > fewValues || slices.ContainsFunc(numbers, mayHaveChildren) {
 		list := keys.GarbageList{SinceMs: m.state.Time, Numbers: numbers}
 		m.trees.add(treeChange{key: keys.GarbageKey(m.state.Version(), hash, id), data: keys.AppendGarbage(nil, list)})

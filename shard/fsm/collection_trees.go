@@ -19,8 +19,8 @@ import (
 //
 // Invariants:
 //
-//   - Every stored node is reachable from exactly one head, expired or not, or from one garbage record. Changes to a
-//     head, its nodes and its garbage records are therefore committed or rolled back together.
+//   - Every stored node is reachable from exactly one head, expired or not, from one [draft], or from one garbage
+//     record. Changes to a head, its nodes and its garbage records are therefore committed or rolled back together.
 //   - No node has a higher version than the head of its collection (C7).
 //   - hadNodes is true if any node is stored (C9).
 type trees struct {
@@ -66,6 +66,12 @@ func (t *trees) add(c treeChange) {
 	t.newest[c.key] = len(t.changes)
 	t.changes = append(t.changes, c)
 	t.bytes += keys.TreeKeyBytes + len(c.data)
+}
+
+// deletes reports whether the newest buffered change of a key deletes it.
+func (t *trees) deletes(key keys.TreeKey) bool {
+	at, changed := t.newest[key]
+	return changed && t.changes[at].deleted
 }
 
 // rollback discards the buffered changes to collection nodes, starting at the given index of t.changes.

@@ -88,6 +88,10 @@ func (t counting) writeNodes(c *effect.Change, counter keys.Counter, hash partit
 		}
 		grown += bytes
 	}
+	// The scan skips all nodes of a draft, which has no sum. So it has passed either all of them or none.
+	if d := c.Op.Draft; d != nil && t.m.counters.cursor.HasPassed(keys.NodeSumKey(hash, id)) {
+		grown += d.NodeBytes
+	}
 	if c.Op.Created || !hadNodes(c.Replaced) {
 		return t.createSum(keys.NodeSumKey(hash, id), keys.NodeSum{Counter: counter, Bytes: grown})
 	}
@@ -98,10 +102,18 @@ func (t counting) writeNodes(c *effect.Change, counter keys.Counter, hash partit
 // result wraps around. "next" is the node's new content. For a deletion, next.Data is empty.
 func (t counting) growth(hash partition.Hash, id uint64, next tree.Node) (uint64, error) {
 	key := keys.NodeKey(hash, id, next.Number)
-	if tree.IsValue(next.Number) || !t.m.counters.cursor.HasPassed(key) {
+	if !t.m.counters.cursor.HasPassed(key) {
 		return 0, nil
 	}
-	stored, _, err := t.m.readTree(key, false)
+	return t.m.nodeGrowth(key, next)
+}
+
+// nodeGrowth is like counting.growth, wherever the scan's cursor is.
+func (m *Machine) nodeGrowth(key keys.TreeKey, next tree.Node) (uint64, error) {
+	if tree.IsValue(next.Number) {
+		return 0, nil
+	}
+	stored, _, err := m.readTree(key, false)
 	before, badBefore := collection.NodeBytes(next.Number, stored)
 	after, badAfter := collection.NodeBytes(next.Number, next.Data)
 	return after - before, cmp.Or(err, badBefore, badAfter)

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/miruvor/miruvor/shard/command"
@@ -14,7 +15,8 @@ import (
 //
 // Stored pieces are only bytes: they lock nothing, take no version, and no reader sees them. The last piece joins
 // them and runs the transaction like any LargeTxn, in one entry and so in one batch of the engine. Whatever happens
-// to the pieces before that, the transaction is applied whole or not at all.
+// to the pieces before that, the transaction is applied whole or not at all. The pieces of a long string are not
+// stored, but build a [draft].
 //
 // Machine.uploads follows from the stored pieces alone, so a restart, a snapshot and a split give the same list, in
 // some order. No outcome may depend on that order.
@@ -24,6 +26,8 @@ type upload struct {
 	pieces, bytes int
 	// lastMs is the shard's time at the newest piece.
 	lastMs uint64
+	// drafts are in the order of their pieces.
+	drafts []draft
 }
 
 func (u upload) lapsesMs() uint64 { return u.lastMs + uint64(uploadIdleMs.Get()) }
@@ -31,8 +35,26 @@ func (u upload) lapsesMs() uint64 { return u.lastMs + uint64(uploadIdleMs.Get())
 func (u upload) with(data []byte, nowMs uint64) upload {
 	u.pieces++
 	u.bytes += len(data)
-	u.lastMs = nowMs
+	u.lastMs = max(u.lastMs, nowMs)
 	return u
+}
+
+// stored yields the number of each piece that is stored as it came, with a nil draft. For the pieces of a draft it
+// yields only that.
+func (u upload) stored() iter.Seq2[int, *draft] {
+	return func(yield func(int, *draft) bool) {
+		for number, drafts := 0, u.drafts; number < u.pieces; {
+			var d *draft
+			covered := 1
+			if len(drafts) > 0 && drafts[0].First == number {
+				d, covered, drafts = &drafts[0], drafts[0].Pieces, drafts[1:]
+			}
+			if !yield(number, d) {
+				return
+			}
+			number += covered
+		}
+	}
 }
 
 // applyPiece stores a piece, or runs the transaction at its last one. A piece that does not continue an upload fails
@@ -54,6 +76,8 @@ func (m *Machine) applyPiece(c *command.Command) (effect.Outcome, error) {
 		return out, err
 	case u.pieces == 0 && len(m.uploads) >= maxUploads:
 		return effect.Outcome{Refusal: effect.TxnsFull}, nil
+	case p.OfString:
+		return effect.Outcome{Applied: true}, m.extendDraft(u, c.Key, p.Data)
 	}
 	m.trees.add(treeChange{key: keys.PieceKey(u.hash, u.id, u.pieces), data: keys.AppendNode(nil, m.state.Time, p.Data)})
 	m.setUpload(u.with(p.Data, m.state.Time))
@@ -66,15 +90,22 @@ func (m *Machine) runUpload(u upload, last []byte, freezeID uint64) (effect.Outc
 			return effect.Outcome{}, err
 		}
 	}
-	data := make([]byte, 0, u.bytes+len(last))
-	for number := range u.pieces {
+	joined := command.Joined{Data: make([]byte, 0, u.bytes-u.draftedBytes()+len(last))}
+	for number, d := range u.stored() {
+		if d != nil {
+			if !joined.AddDraft(&d.Draft) { // The shard's level was raised in the middle of the string.
+				return effect.Outcome{Else: true}, nil
+			}
+			continue
+		}
 		piece, err := m.readPiece(u, number)
 		if err != nil {
 			return effect.Outcome{}, err
 		}
-		data = append(data, piece...)
+		joined.Data = append(joined.Data, piece...)
 	}
-	txn, malformed := command.ParsePieced(append(data, last...), u.hash)
+	joined.Data = append(joined.Data, last...)
+	txn, malformed := joined.Parse(u.hash)
 	// Both cases have one refusal, because a command of a higher level is malformed for an older release.
 	if malformed != nil || txn.Level() > m.state.Level {
 		return effect.Outcome{Refusal: effect.Unsupported}, nil
@@ -111,8 +142,12 @@ func (u upload) is(other upload) bool { return u.hash == other.hash && u.id == o
 func (m *Machine) setUpload(u upload) { m.uploads = append(slices.DeleteFunc(m.uploads, u.is), u) }
 
 func (m *Machine) dropUpload(u upload) {
-	for number := range u.pieces {
-		m.trees.add(treeChange{key: keys.PieceKey(u.hash, u.id, number), deleted: true})
+	for number, d := range u.stored() {
+		if d != nil {
+			m.dropDraft(u, d)
+		} else {
+			m.trees.add(treeChange{key: keys.PieceKey(u.hash, u.id, number), deleted: true})
+		}
 	}
 	m.uploads = slices.DeleteFunc(m.uploads, u.is)
 }
@@ -151,7 +186,13 @@ func (m *Machine) loadUploads() error {
 		if !isPiece || err != nil {
 			return fmt.Errorf("the piece %x of a transaction is malformed", it.Key())
 		}
-		m.setUpload(m.uploadOf(hash, id).with(data, atMs))
+		u := m.uploadOf(hash, id)
+		if !keys.IsDraftKey(it.Key()) {
+			u = u.with(data, atMs)
+		} else if u, err = u.withStoredDraft(it.Key(), it.Value()); err != nil {
+			return fmt.Errorf("the draft %x: %w", it.Key(), err)
+		}
+		m.setUpload(u)
 	}
 	return it.Err()
 }

@@ -17,7 +17,7 @@ import (
 // A large collection is stored as a tree of nodes. The root is called the head, and is the record under the user key.
 // After every batch, the following must hold:
 //
-//   - No node is missing. Each node is reachable from exactly one head, or from one list of garbage (C8).
+//   - No node is missing. Each node is reachable from exactly one head, one draft (C45), or one list of garbage (C8).
 //   - Every collection passes collection.Check.
 //   - No node has a higher version than its head (C7), and no two collections share an ID (C1).
 //   - If the space has any node, the flag keys.HadNodes is set (C9).
@@ -105,6 +105,8 @@ func (c *collections) add(key, value []byte) error {
 			c.heads = append(c.heads, storedHead{bytes.Clone(keys.UserKey(key)), record})
 		}
 		return err
+	case keys.IsDraftKey(key):
+		return c.addDraft(key, value)
 	case inTree && treeKey.IsNodeSum():
 		c.sums = append(c.sums, treeKey)
 		return nil
@@ -122,9 +124,24 @@ func (c *collections) add(key, value []byte) error {
 	return nil
 }
 
+// addDraft lists the nodes of a draft like garbage, for which the same must hold.
+func (c *collections) addDraft(key, value []byte) error {
+	draft, err := keys.ParseDraft(key, value)
+	if err != nil {
+		return err
+	}
+	hash, _, _ := keys.ParsePieceKey(key)
+	children, err := collection.Children(draft.Head)
+	c.garbage = append(c.garbage, storedGarbage{keys.GarbageKey(0, hash, draft.ID), keys.GarbageList{Numbers: children}})
+	return err
+}
+
 func (c *collections) checkHead(h *storedHead) error {
-	of := owner{partition.Of(h.key), h.Collection}
-	if c.owners[of] || h.Collection == 0 || h.Collection > h.Version {
+	of, created := owner{partition.Of(h.key), h.Collection}, h.Collection
+	if collection.IsDraftID(h.Collection) {
+		created = 0 // Its nodes are older than its first head.
+	}
+	if c.owners[of] || h.Collection == 0 || created > h.Version {
 		return fmt.Errorf("it has the ID %d at version %d, which is not its own", h.Collection, h.Version)
 	}
 	c.owners[of] = true
@@ -138,7 +155,7 @@ func (c *collections) checkHead(h *storedHead) error {
 		if err != nil {
 			return err
 		}
-		if node.version > h.Version || node.version < h.Collection {
+		if node.version > h.Version || node.version < created {
 			return fmt.Errorf("node %d has version %d, and the head has the ID %d and version %d", number, node.version, h.Collection, h.Version)
 		}
 	}

@@ -40,6 +40,9 @@ func GarbageKey(version uint64, hash partition.Hash, id uint64) (k TreeKey) {
 	return k
 }
 
+// FirstOfVersion returns a lower bound for all garbage keys with the version of the garbage key k.
+func (k *TreeKey) FirstOfVersion() TreeKey { return GarbageKey(binary.BigEndian.Uint64(k[1:]), 0, 0) }
+
 // ParseTreeKey converts an engine key to a TreeKey. It returns false for any other kind of key.
 func ParseTreeKey(key []byte) (k TreeKey, ok bool) {
 	if len(key) != TreeKeyBytes || (!Nodes.Has(key) && !Garbage.Has(key)) {

@@ -16,7 +16,8 @@ var pieceBytes = threshold.Size{Normal: command.MaxEntryBytes - 8<<10, Tiny: 700
 // Pieces yields the requests that carry a quiet transaction of one hash, which has only comparisons and writes (X34).
 // Send each after the previous one has succeeded. The response to the last is that of the transaction.
 //
-// The transaction is encoded while the pieces are consumed, so the sender holds no second copy of it.
+// The transaction is encoded while the pieces are consumed, so the sender holds no second copy of it. A long string gets
+// pieces of its own (C45).
 func Pieces(r *kvpb.LargeTxnRequest, id, memoryBytes uint64) iter.Seq[*kvpb.Request] {
 	return func(yield func(*kvpb.Request) bool) {
 		key, number := TxnKey(r.Txn), uint32(0)
@@ -26,9 +27,25 @@ func Pieces(r *kvpb.LargeTxnRequest, id, memoryBytes uint64) iter.Seq[*kvpb.Requ
 			return yield(&kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Piece: p}}})
 		}
 		data, size := command.BeginPieced(!r.Txn.NonAtomic), pieceBytes.Get()
+		sendAll := func(data []byte, ofString bool) bool {
+			for chunk := range slices.Chunk(data, size) {
+				if !send(&kvpb.TxnPiece{Data: chunk, OfString: ofString}) {
+					return false
+				}
+			}
+			return true
+		}
 		var expiries []uint64
 		for part := range partsOf(r) {
 			expiries = appendExpiry(expiries, &part)
+			if part.IsLongPut() {
+				before, after := part.AroundValue()
+				if !sendAll(append(data, before...), false) || !sendAll(part.Value, true) {
+					return
+				}
+				data = after
+				continue
+			}
 			if cap(data)-len(data) < part.Size() {
 				data = slices.Grow(data, size+part.Size())
 			}
@@ -78,7 +95,7 @@ func appendExpiry(expiries []uint64, c *command.Command) []uint64 {
 }
 
 func pieceCommand(p *kvpb.TxnPiece) command.Command {
-	c := command.Piece{ID: p.Id, Number: int(p.Number), Last: p.Last, Data: p.Data}.Command(p.Key)
+	c := command.Piece{ID: p.Id, Number: int(p.Number), Last: p.Last, OfString: p.OfString, Data: p.Data}.Command(p.Key)
 	if len(p.Absences) > 0 {
 		c.Watched = new(appendComparisons(nil, p.Absences))
 	}

@@ -1,7 +1,6 @@
 package upkeep
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 
@@ -25,8 +24,9 @@ type reclaim struct {
 	// and their results arrive in order.
 	clean bool
 	// "from" is the engine key at which to start looking for deleted collections that still take up space. The shard
-	// keeps a record of each, oldest first, and "from" is the first record found last time. Starting there skips the
-	// tombstones of the records that were already processed.
+	// keeps a record of each, oldest first, and "from" is the version of the first record found last time. Starting there
+	// skips the tombstones of the records that were already processed. That version can still get further records,
+	// because discarding a draft takes no version (C45).
 	from []byte
 
 	backlog  *backlog
@@ -57,7 +57,8 @@ func (g *reclaim) Commands() (commands []command.Command) {
 		g.clean, *g.backlog = true, backlog{}
 		return nil
 	}
-	g.from = bytes.Clone(found.records[0][:])
+	from := found.records[0].FirstOfVersion()
+	g.from = from[:]
 	g.backlog.note(found.oldestMs, g.config.Elapsed())
 	groups := slices.Collect(slices.Chunk(found.records, command.MaxReclaim))
 	for i := range g.commands {
