@@ -57,7 +57,8 @@ type replicaAdmission struct {
 	debtors      int   // the flows with bills
 	turn         turn
 	// applied sums the work of the commands that this replica has proposed and applied.
-	applied work.Units
+	applied   work.Units
+	heldSteps []heldStep // oldest first
 	// quickestMs is one more than the least time from admission to applying, or zero before the first sample.
 	quickestMs uint64
 	// sampledTick is when a follower last looked at the tenant of an entry.
@@ -65,7 +66,9 @@ type replicaAdmission struct {
 }
 
 // needsTicks reports whether the leader must stay awake, because the answers to its heartbeats settle bills.
-func (a *replicaAdmission) needsTicks() bool { return a.debtors > 0 || a.waitingBytes > 0 }
+func (a *replicaAdmission) needsTicks() bool {
+	return a.debtors > 0 || a.waitingBytes > 0 || len(a.heldSteps) > 0
+}
 
 // ticket is a write's state in the [workerAdmission].
 type ticket struct {
@@ -420,6 +423,7 @@ func (a *workerAdmission) closeReplica(h *replicaHandle, why *kvpb.ErrorDetail) 
 			a.refuseWaiting(f, why)
 		}
 	}
+	a.releaseSteps(h, math.MaxUint64)
 	a.flows.drop(func(f *flow) bool { return f.replica == h })
 	a.blocked = slices.DeleteFunc(a.blocked, func(f *flow) bool { return f.closed })
 }

@@ -13,11 +13,14 @@ var (
 	loneWindowSize = threshold.Size{Normal: int(64 * work.Millisecond), Tiny: int(4 * work.Request)}
 	// heavySize is the work of a value of 512 KiB, or of a batch of about 500 keys.
 	heavySize = threshold.Size{Normal: int(2 * work.Millisecond), Tiny: int(4 * work.Request)}
+	// pacedStepSize is the work of removing about 128 keys. Smaller steps of upkeep are not worth a sync at a follower.
+	pacedStepSize = threshold.Size{Normal: int(work.Millisecond / 2), Tiny: int(work.Key)}
 )
 
-func sharedWindow() work.Units { return work.Units(sharedWindowSize.Get()) }
-func loneWindow() work.Units   { return work.Units(loneWindowSize.Get()) }
-func heavyWork() work.Units    { return work.Units(heavySize.Get()) }
+func sharedWindow() work.Units  { return work.Units(sharedWindowSize.Get()) }
+func loneWindow() work.Units    { return work.Units(loneWindowSize.Get()) }
+func heavyWork() work.Units     { return work.Units(heavySize.Get()) }
+func pacedStepWork() work.Units { return work.Units(pacedStepSize.Get()) }
 
 const (
 	// contendedTicks (1 min) is how long a worker expects a second tenant to return.
@@ -47,6 +50,8 @@ const (
 	uncommittedTurnTicks = 3
 	// maxRestTicks (2 s) bounds a user's rest, so that its next write meets the default deadline.
 	maxRestTicks = 40
+	// dividedStepWork is above what a step of an etcd's divided work counts for (E21), unless it passes many tombstones.
+	dividedStepWork = 128 * work.Millisecond
 
 	// The heavy writes that wait in one flow may take 1/heavyShare of Config.MaxShardBytes.
 	heavyShare = 2

@@ -1,6 +1,10 @@
 package store
 
-import "github.com/miruvor/miruvor/internal/work"
+import (
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/work"
+	"github.com/miruvor/miruvor/shard/etcd"
+)
 
 // turn is the right to run a heavy write (R100). Each shard has one, so a light write finds at most one heavy write ahead of
 // it. Each namespace has one for the whole worker, so it gains nothing by spreading its load over shards. A write needs both,
@@ -67,10 +71,16 @@ func (a *workerAdmission) endTurn(r *Request, cost work.Units) {
 		}
 	}
 	a.turns.Charge(f.tenant, cost-r.ticket.expected)
-	if f.class.openEnded && cost >= heavyWork() {
+	if f.class.openEnded && cost >= heavyWork() && !f.isStep(cost) {
 		f.user.debt = min(f.user.debt+cost, maxRestTicks*a.workOfTick())
 		a.postponeRest(f.user)
 	}
+}
+
+// isStep reports whether a write was as short as a step of divided work. The gaps between steps already let others pass,
+// and rests made such work ten times as long.
+func (f *flow) isStep(cost work.Units) bool {
+	return f.class.reach != etcd.NamedKeys && f.replica.level.load() >= level.DividedEtcds && cost < dividedStepWork
 }
 
 // postponeRest keeps the current tick from counting as rest for a user that must wait.

@@ -66,6 +66,7 @@ type evictionStep struct {
 	victims  []lru.Row
 	err      error         // an error from the engine
 	proposal *fsm.Proposal // nil until the deletion of the victims is proposed
+	held     bool          // the step has waited for a majority to apply the proposal
 }
 
 // begin starts an Evict request that has passed admission.
@@ -206,6 +207,10 @@ func (s *evictionStep) handle(w *worker) {
 	admitted := w.store.EvictionFence.admits(s.request.Call.GetEvict().PolicyRevision)
 	if s.proposal == nil && len(s.victims) > 0 && w.replicas[h.shard] == h && admitted {
 		s.propose(w)
+		return
+	}
+	if s.proposal != nil && !s.held && w.admission.holdsStep(h, s.proposal, s) {
+		s.held = true
 		return
 	}
 	if s.sweep != nil {

@@ -100,7 +100,12 @@ func (rh *replicaHost) Level() level.Level { return rh.replica.level.load() }
 func (rh *replicaHost) Propose(c command.Command, done func(*fsm.Proposal)) {
 	rh.replica.propose(&fsm.Proposal{Command: c, Done: func(p *fsm.Proposal) {
 		rh.worker.store.meter.addUpkeep(rh.replica, p)
-		rh.worker.inbox.post(callback(func() { done(p) }))
+		rh.worker.inbox.post(callback(func() {
+			ended := callback(func() { done(p) })
+			if !rh.worker.admission.holdsStep(rh.replica, p, ended) {
+				ended()
+			}
+		}))
 	}})
 	rh.worker.touch(rh.replica)
 }

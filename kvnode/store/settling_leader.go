@@ -16,6 +16,7 @@ type workerSettler struct {
 
 // review must be called after each Ready of a replica, before its entries go to the applier and its reads to the readers.
 func (ws *workerSettler) review(h *replicaHandle) {
+	ws.worker.admission.reviewSteps(h)
 	s, lag, term := &h.settling, h.raft.SyncLag(), h.raft.LeaderTerm()
 	if term != s.term {
 		s.end()

@@ -379,6 +379,7 @@ func (s *Store) release() {
 }
 
 func (w *worker) close() {
+	w.admission.releaseAllSteps()
 	w.inbox.drain(&w.lanes)
 	for _, e := range w.lanes.events {
 		if e, ok := e.(interface{ abandon() }); ok {
