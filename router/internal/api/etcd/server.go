@@ -109,7 +109,7 @@ func (s *Server) admit(ctx context.Context, c call) (_ context.Context, _ *space
 	if c.lasting {
 		ctx, end = s.last(ctx, c, namespace)
 	} else if _, bounded := ctx.Deadline(); !bounded {
-		ctx, end = context.WithTimeout(ctx, s.config.Calls.DefaultTimeout)
+		ctx, end = withDefaultTimeout(ctx, s.config.Calls.DefaultTimeout)
 	}
 	done = func() { end(); admitted.Done(nil) }
 	for _, id := range needs.leases {

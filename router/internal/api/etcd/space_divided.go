@@ -16,6 +16,10 @@ const (
 	minTurnPause, maxTurnPause = 2 * time.Millisecond, 250 * time.Millisecond
 )
 
+// stepsInFlight lets a leader begin the next step of divided writes while followers sync the last, and its response travels.
+// The leader's admission still decides when a step enters the log.
+const stepsInFlight = 4
+
 // send runs a command, in as many steps as it needs (E21). Its error is already etcd's, and includes a refusal in the outcome.
 func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error) {
 	var waitingSince time.Time
@@ -23,6 +27,7 @@ func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error)
 		out, err := s.sendOnce(ctx, c)
 		switch {
 		case out.Refusal == core.Unfinished:
+			noteProgress(ctx)
 		case out.Refusal == core.Busy:
 			if waitingSince.IsZero() {
 				waitingSince = time.Now()
@@ -31,6 +36,7 @@ func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error)
 				return core.Outcome{}, toEtcd(err)
 			}
 		case err == nil && out.Pending && c.Kind != core.Nothing:
+			noteProgress(ctx)
 			out.Revision++
 			return out, s.completeRevision(ctx, out.Revision)
 		default:
@@ -39,28 +45,61 @@ func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error)
 	}
 }
 
-// awaitTurn reads the head in place of repeating the command, which may be large, and would go through the log.
+// awaitTurn reads the head in place of repeating the command, which may be large, and would go through the log. The progress
+// of the work that it waits for counts as the call's own.
 func (s *space) awaitTurn(ctx context.Context, since time.Time) error {
+	var version uint64
 	for pause(ctx, min(max(time.Since(since)/turnPausePart, minTurnPause), maxTurnPause)) {
-		if h, err := s.head(ctx); err != nil || !h.Divided {
+		h, progress, err := s.fetch(ctx, s.keys.Progress())
+		if err != nil {
 			return err
 		}
+		if version != 0 && progress[0].Version != version {
+			noteProgress(ctx)
+		}
+		if !h.Divided {
+			return nil
+		}
+		version = progress[0].Version
 	}
 	return ctx.Err()
 }
 
 // completeRevision takes the steps of a revision whose outcome is fixed. The shard takes the rest after a failure, so that
 // must not look like a refusal.
+//
+// All steps are the same command, so their order does not matter. It waits for all of them, because only one learns of damage.
 func (s *space) completeRevision(ctx context.Context, revision int64) error {
-	for {
-		switch out, err := s.sendOnce(ctx, &core.Command{Kind: core.Nothing}); {
-		case out.Refusal == core.Unfinished:
+	type step struct {
+		out core.Outcome
+		err error
+	}
+	steps := make(chan step, stepsInFlight)
+	var refusal error
+	running, ended, complete := 0, false, false
+	for width := 1; !ended || running > 0; width = min(width+1, stepsInFlight) {
+		for ; !ended && running < width; running++ {
+			go func() {
+				out, err := s.sendOnce(ctx, &core.Command{Kind: core.Nothing})
+				steps <- step{out, err}
+			}()
+		}
+		got := <-steps
+		running--
+		switch out, err := got.out, got.err; {
+		case out.Refusal == core.Unfinished, err == nil && out.Pending && out.Revision < revision:
+			noteProgress(ctx)
 		case out.Refusal != 0:
-			return afterWrite(err, revision)
-		case err == nil && out.Revision >= revision:
-			return nil
-		case err != nil || !out.Pending:
-			return rpctypes.ErrGRPCTimeout
+			ended, refusal = true, err
+		default:
+			ended, complete = true, complete || (err == nil && out.Revision >= revision)
 		}
 	}
+	switch {
+	case refusal != nil:
+		return afterWrite(refusal, revision)
+	case !complete:
+		return rpctypes.ErrGRPCTimeout
+	}
+	return nil
 }
