@@ -78,7 +78,7 @@ func (a *workerAdmission) endTurn(r *Request, cost work.Units) {
 }
 
 // isStep reports whether a write was as short as a step of divided work. The gaps between steps already let others pass,
-// and rests made such work ten times as long.
+// and a rest after each would multiply the time that the work takes.
 func (f *flow) isStep(cost work.Units) bool {
 	return f.class.reach != etcd.NamedKeys && f.replica.level.load() >= level.DividedEtcds && cost < dividedStepWork
 }
