@@ -133,7 +133,7 @@ func (r *Request) noteFrozen(response *kvpb.Response) {
 	}
 	if f := h.appliedFreezes().ByID(id); f.Scope != "" {
 		h.txns.freezeShares.charge(f, h.raft.Now())
-		tenant := work.TenantOf([]byte(f.Prefix), work.Sum([]byte(f.Scope.User())))
+		tenant := work.TenantOf([]byte(f.Prefix), work.UserSum(f.Scope.User()))
 		response.Waited.NamespaceSum, response.Waited.UserSum = tenant.Namespace, tenant.User
 	}
 }

@@ -114,7 +114,7 @@ func (s *Scheduler) Admit(namespace uint64, name string) (*User, error) {
 	u := s.users[id]
 	if u == nil {
 		u = &User{
-			userID: id, tenant: work.Tenant{Namespace: uint32(namespace), User: work.Sum([]byte(name))},
+			userID: id, tenant: work.Tenant{Namespace: uint32(namespace), User: work.UserSum(name)},
 			runSlots: make(chan struct{}, maxUserRunning), permits: make(chan struct{}, s.cpu.permitsPerUser()),
 		}
 		s.users[id] = u

@@ -1,21 +1,9 @@
 package dispatch
 
 import (
-	"unsafe"
-
-	"github.com/miruvor/miruvor/internal/security/access"
-	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
-
-// sumOfUser returns Request.UserSum for a user's name.
-func sumOfUser(name string) uint32 {
-	if name == access.DefaultUser {
-		return 0
-	}
-	return work.Sum(unsafe.Slice(unsafe.StringData(name), len(name))) // A conversion would allocate.
-}
 
 // cost holds the costs that a request's size does not show. Stores report them, and they are summed over all
 // attempts. "work" is the extra bytes that the stores had to process. "createdBytes" is the padding that was added to

@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/session"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/tracing"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -179,7 +180,7 @@ func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time
 func (d *Dispatcher) StartInternal(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(*kvpb.Response)) {
 	d.launch(&flight{
 		dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond,
-		attempts: retry.Attempts{FailFast: o.FailFast}, userSum: sumOfUser(o.User), freezeID: o.FreezeID, reportsWork: true,
+		attempts: retry.Attempts{FailFast: o.FailFast}, userSum: work.UserSum(o.User), freezeID: o.FreezeID, reportsWork: true,
 	})
 }
 
@@ -247,7 +248,7 @@ func (d *Dispatcher) launch(f *flight) {
 	mustWait := denied == guard.ErrMustWait
 	if denied == nil || mustWait {
 		if user, isClient := f.caller.User(); isClient {
-			f.userSum = sumOfUser(user)
+			f.userSum = work.UserSum(user)
 		}
 		f.findTenant()
 		denied = d.admit(f)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -43,7 +44,7 @@ func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact
 	}
 	x := &transaction{options: o, fanOut: layout.FanOutOf(req.GetTxn(), d.countShards())}
 	d.countRanges(req.GetTxn())
-	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, userSum: sumOfUser(o.User), respond: func(r *kvpb.Response) {
+	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, userSum: work.UserSum(o.User), respond: func(r *kvpb.Response) {
 		x.result.Response = r
 		respond(x.result)
 	}}

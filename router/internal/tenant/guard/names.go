@@ -16,7 +16,7 @@ type tenantNames struct{ namespaces, users map[uint32]string }
 
 // NamesOf returns the names of a tenant. A name is empty if the policy lacks it. The Guard may be nil.
 func (g *Guard) NamesOf(t work.Tenant) (namespace, user string) {
-	if g == nil || t == (work.Tenant{}) {
+	if g == nil {
 		return "", ""
 	}
 	s := g.state.Load()
@@ -30,7 +30,7 @@ func (g *Guard) NamesOf(t work.Tenant) (namespace, user string) {
 			names.namespaces[work.Sum(access.NamespaceOf(n).Prefix())] = n.Name
 		}
 		for _, u := range s.policy.Record().GetUsers() {
-			names.users[work.Sum([]byte(u.Name))] = u.Name
+			names.users[work.UserSum(u.Name)] = u.Name
 		}
 		s.names.Store(names)
 	}

@@ -83,7 +83,9 @@ func WaitOf(g *guard.Guard, w *kvpb.Wait) *loadpb.Wait {
 		return nil
 	}
 	named := &loadpb.Wait{Cause: w.Cause, TookUs: int64(w.Micros), Shard: w.Shard, Store: w.Store}
-	named.Namespace, named.User = g.NamesOf(work.Tenant{Namespace: w.NamespaceSum, User: w.UserSum})
+	if w.Cause == kvpb.Wait_CAUSE_FREEZE || w.Cause == kvpb.Wait_CAUSE_OTHER_WORK { // Other causes have no tenant.
+		named.Namespace, named.User = g.NamesOf(work.Tenant{Namespace: w.NamespaceSum, User: w.UserSum})
+	}
 	if len(w.Key) > 0 {
 		named.Key = new(nameOf("", w.Key)).proto()
 	}

@@ -53,3 +53,18 @@ func TestATenantLearnsNeitherTheNameNorTheKeysOfAnother(t *testing.T) {
 		t.Errorf("an error names the key to ann as %s, and to bob as %s", ann, bob)
 	}
 }
+
+func TestOnlyAWaitForATenantNamesTheDefaultUser(t *testing.T) {
+	g := guard.Open()
+	g.Enforce(&pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{{Name: access.DefaultUser, Anonymous: true}}})
+	if sum := work.UserSum(access.DefaultUser); sum != 0 {
+		t.Fatalf("the default user has the sum %x", sum)
+	}
+	for cause, want := range map[kvpb.Wait_Cause]string{
+		kvpb.Wait_CAUSE_FREEZE: access.DefaultUser, kvpb.Wait_CAUSE_OTHER_WORK: access.DefaultUser, kvpb.Wait_CAUSE_LOCK: "",
+	} {
+		if got := WaitOf(g, &kvpb.Wait{Cause: cause}).User; got != want {
+			t.Errorf("%v names %q", cause, got)
+		}
+	}
+}
