@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -143,7 +144,12 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	if d != nil {
 		return kvpb.ErrorResponse(d)
 	}
-	return s.Data.Do(r)
+	response := s.Data.Do(r)
+	size := response.SizeVT()
+	if extra := work.Glance(size) + work.Bytes(size); extra >= work.Request { // A store reads the values, and then copies them.
+		response.Work += uint32(extra)
+	}
+	return response
 }
 
 // Count is the number of requests so far.
