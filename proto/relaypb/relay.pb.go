@@ -102,6 +102,7 @@ const (
 	// Delays writes to hash for duration_us, and to the further hashes in payload, of 4 bytes each in
 	// little-endian order. name identifies the claim; a duration of zero ends it.
 	// Before those hashes, the payload has as many fingerprints of keys as cursor says, of 8 bytes each.
+	// Each hash is XORed with the checksum of a user, and delays only that user.
 	Verb_VERB_CLAIM_TURN Verb = 11
 	// Only routers of 1.0.0-rc.4 send it. It has no kind.
 	Verb_VERB_SHARE_EVENT_SETTING Verb = 12
@@ -770,7 +771,10 @@ type Op struct {
 	// The new ones, and the version that first has them.
 	Interests *Interests `protobuf:"bytes,58,opt,name=interests,proto3" json:"interests,omitempty"`
 	// VERB_LIST may leave out the names of namespaces.
-	RootOnly      bool `protobuf:"varint,59,opt,name=root_only,json=rootOnly,proto3" json:"root_only,omitempty"`
+	RootOnly bool `protobuf:"varint,59,opt,name=root_only,json=rootOnly,proto3" json:"root_only,omitempty"`
+	// The ranges of a claim, encoded like the scope of a freeze, and the stored prefix of their namespace.
+	ClaimedScope  []byte `protobuf:"bytes,60,opt,name=claimed_scope,json=claimedScope,proto3" json:"claimed_scope,omitempty"`
+	ClaimedPrefix []byte `protobuf:"bytes,61,opt,name=claimed_prefix,json=claimedPrefix,proto3" json:"claimed_prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -887,6 +891,20 @@ func (x *Op) GetRootOnly() bool {
 		return x.RootOnly
 	}
 	return false
+}
+
+func (x *Op) GetClaimedScope() []byte {
+	if x != nil {
+		return x.ClaimedScope
+	}
+	return nil
+}
+
+func (x *Op) GetClaimedPrefix() []byte {
+	if x != nil {
+		return x.ClaimedPrefix
+	}
+	return nil
 }
 
 // AccountUsage is one router's use of the quotas of a user, a namespace or the cluster.
@@ -1084,7 +1102,7 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x06Choice\x12\x1d\n" +
 	"\n" +
 	"redis_addr\x18\x01 \x01(\tR\tredisAddr\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\x99\x03\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xe5\x03\n" +
 	"\x02Op\x12*\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x16.miruvor.relay.v1.VerbR\x04verb\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.miruvor.relay.v1.KindR\x04kind\x12\x12\n" +
@@ -1098,7 +1116,9 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\tnamespace\x188 \x01(\x06R\tnamespace\x124\n" +
 	"\x05usage\x189 \x03(\v2\x1e.miruvor.relay.v1.AccountUsageR\x05usage\x129\n" +
 	"\tinterests\x18: \x01(\v2\x1b.miruvor.relay.v1.InterestsR\tinterests\x12\x1b\n" +
-	"\troot_only\x18; \x01(\bR\brootOnly\"\x99\x01\n" +
+	"\troot_only\x18; \x01(\bR\brootOnly\x12#\n" +
+	"\rclaimed_scope\x18< \x01(\fR\fclaimedScope\x12%\n" +
+	"\x0eclaimed_prefix\x18= \x01(\fR\rclaimedPrefix\"\x99\x01\n" +
 	"\fAccountUsage\x12\x18\n" +
 	"\aaccount\x18\x01 \x01(\tR\aaccount\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\x01R\brequests\x12\x14\n" +

@@ -563,6 +563,24 @@ func (m *Op) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ClaimedPrefix) > 0 {
+		i -= len(m.ClaimedPrefix)
+		copy(dAtA[i:], m.ClaimedPrefix)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ClaimedPrefix)))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xea
+	}
+	if len(m.ClaimedScope) > 0 {
+		i -= len(m.ClaimedScope)
+		copy(dAtA[i:], m.ClaimedScope)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ClaimedScope)))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe2
+	}
 	if m.RootOnly {
 		i--
 		if m.RootOnly {
@@ -1036,6 +1054,14 @@ func (m *Op) SizeVT() (n int) {
 	}
 	if m.RootOnly {
 		n += 3
+	}
+	l = len(m.ClaimedScope)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	l = len(m.ClaimedPrefix)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2892,6 +2918,74 @@ func (m *Op) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				}
 			}
 			m.RootOnly = bool(v != 0)
+		case 60:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClaimedScope", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ClaimedScope = append(m.ClaimedScope[:0], dAtA[iNdEx:postIndex]...)
+			if m.ClaimedScope == nil {
+				m.ClaimedScope = []byte{}
+			}
+			iNdEx = postIndex
+		case 61:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClaimedPrefix", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ClaimedPrefix = append(m.ClaimedPrefix[:0], dAtA[iNdEx:postIndex]...)
+			if m.ClaimedPrefix == nil {
+				m.ClaimedPrefix = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

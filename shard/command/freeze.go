@@ -55,7 +55,7 @@ func (f Freeze) InNamespace(key []byte) bool {
 }
 
 // Covers reports whether the key is frozen.
-func (f Freeze) Covers(key []byte) bool { return f.InNamespace(key) && f.Scope.covers(key) }
+func (f Freeze) Covers(key []byte) bool { return f.InNamespace(key) && f.Scope.Covers(key) }
 
 // OverlapsNamespace reports whether [start, end) may have keys of the freeze's namespace. An empty end means no limit.
 func (f Freeze) OverlapsNamespace(start, end []byte) bool {

@@ -52,7 +52,8 @@ func (s FreezeScope) ranges() iter.Seq2[string, string] {
 	}
 }
 
-func (s FreezeScope) covers(key []byte) bool {
+// Covers reports whether the key lies in one of the ranges, whatever its namespace.
+func (s FreezeScope) Covers(key []byte) bool {
 	for start, end := range s.ranges() {
 		if end == "" || string(key) < end {
 			return start <= string(key)

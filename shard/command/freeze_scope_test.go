@@ -19,7 +19,7 @@ func TestAScopeAgreesWithItsSetOfKeys(t *testing.T) {
 	const keys = "abcdefgh"
 	scope, covered := scopeOf("b", "d", "f", ""), map[byte]bool{'b': true, 'c': true, 'f': true, 'g': true, 'h': true}
 	for i := range len(keys) {
-		if scope.covers([]byte(keys[i:i+1])) != covered[keys[i]] {
+		if scope.Covers([]byte(keys[i:i+1])) != covered[keys[i]] {
 			t.Errorf("covers(%c) is wrong", keys[i])
 		}
 		some, all := false, true

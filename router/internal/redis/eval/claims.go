@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -21,6 +22,7 @@ func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
 	op := &relaypb.Op{
 		Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hashes[0]),
 		DurationUs: c.For.Microseconds(), Cursor: uint64(len(c.Keys)),
+		ClaimedScope: []byte(c.Scope), ClaimedPrefix: []byte(c.Prefix),
 	}
 	for _, key := range c.Keys {
 		op.Payload = binary.LittleEndian.AppendUint64(op.Payload, uint64(key))
@@ -34,6 +36,7 @@ func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
 // claimOf decodes a claim from the message that a router has sent with AnnounceClaim.
 func claimOf(op *relaypb.Op) optimistic.Claim {
 	c := optimistic.Claim{Hashes: []partition.Hash{partition.Hash(op.Hash)}, ID: string(op.Name), For: time.Duration(op.DurationUs) * time.Microsecond}
+	c.Scope, c.Prefix = command.FreezeScope(op.ClaimedScope), string(op.ClaimedPrefix)
 	rest := op.Payload
 	for ; len(rest) >= 8 && uint64(len(c.Keys)) < op.Cursor; rest = rest[8:] {
 		c.Keys = append(c.Keys, optimistic.Fingerprint(binary.LittleEndian.Uint64(rest)))

@@ -1,7 +1,6 @@
 package optimistic
 
 import (
-	"bytes"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
@@ -14,6 +13,8 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/work"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -38,63 +39,48 @@ const (
 // Claims are ordered by their IDs, and a round waits only for lower ones, so two rounds never wait for each other.
 // Only progress depends on claims. Safety does not, because every commit still checks that its reads are unchanged.
 type Claim struct {
-	// Hashes lists at least one partition hash to claim. If a claim with the same ID was announced before, its
-	// earlier hashes stay claimed too.
+	// Hashes lists at least one hash to claim, each from [hashOfUser]. If a claim with the same ID was announced before,
+	// its earlier hashes stay claimed too.
 	Hashes []partition.Hash
 	// Keys lists the keys to claim, which are those that the round has read.
 	Keys []Fingerprint
+	// Scope, unless it is empty, has the ranges to claim within the namespace with the given Prefix. It replaces the
+	// claim's earlier scope.
+	Scope  command.FreezeScope
+	Prefix string
 	// ID identifies the claim. Of several claims on one hash, the one with the lowest ID goes first.
 	ID string
 	// For is how long the claim lasts from now on. Zero ends the claim.
 	For time.Duration
 }
 
-// Fingerprint is a 64-bit digest by which a claim names one key, or all keys of a one-shard namespace. It is a
+// Fingerprint is a 64-bit digest by which a claim names one key. It is a
 // truncated cryptographic hash, so that collisions are hard to produce. A collision would let one tenant's claim
 // block writes to another tenant's key.
 type Fingerprint uint64
 
-// fingerprint returns the 64-bit digest by which a claim identifies a key, or one of the scopes of a key.
+// fingerprint returns the 64-bit digest by which a claim identifies a key.
 func fingerprint(key []byte) Fingerprint {
 	sum := sha256.Sum256(key)
 	return Fingerprint(binary.LittleEndian.Uint64(sum[:]))
 }
 
-// fingerprintsOver returns the fingerprints under which a key may be claimed: its own, and those of its scopes.
-func fingerprintsOver(key []byte) []Fingerprint {
-	all := append(make([]Fingerprint, 0, 4), fingerprint(key))
-	for _, scope := range scopesOf(key) {
-		all = append(all, fingerprint(scope))
-	}
-	return all
-}
-
-// scopesOf names the groups of keys that a wide job can claim and that include a key, narrowest first: those of its
-// namespace with its {tag}, those of its database with its first word, and its namespace. A namespace of one shard is
-// only claimed whole, and all routers must agree on that.
-func scopesOf(key []byte) (scopes [][]byte) {
-	namespace, _, _ := keyspace.CutNamespace(key)
-	if keyspace.InOneShard(key) {
-		return [][]byte{namespace}
-	}
-	if tag := partition.Tag(key); len(tag) < len(key) {
-		scopes = append(scopes, slices.Concat(namespace, []byte("{"), tag, []byte("}")))
-	}
-	_, sent, _ := keyspace.Parse(key)
-	if end := bytes.IndexByte(sent, ':'); end >= 0 {
-		scopes = append(scopes, key[:len(key)-len(sent)+end+1])
-	}
-	return append(scopes, namespace)
+// hashOfUser returns what a user claims in place of a partition hash. A partition hash stands for a tag or a whole
+// namespace, and so for keys that the user may not access. So only the same user's writes wait for it.
+func hashOfUser(user string, hash partition.Hash) partition.Hash {
+	return hash ^ partition.Hash(work.UserSum(user))
 }
 
 // Claims holds the current claims of all routers, as far as this router has heard of them. The zero value is empty. It
 // is safe for concurrent use.
 type Claims struct {
-	// mu guards all fields. Only the atomic counters byHash.size and byKey.size may be read without it.
+	// mu guards all fields. Only the atomic counters may be read without it.
 	mu     sync.Mutex
 	byID   map[string]*heldClaim
 	byHash claimIndex[partition.Hash]
 	byKey  claimIndex[Fingerprint]
+	// byNamespace has the claims with ranges, by their prefix.
+	byNamespace claimIndex[string]
 	// ticket is the highest sequence number in any claim ID that this router has seen or issued. A new claim gets the
 	// next number, and so waits behind all known claims.
 	ticket uint64
@@ -105,6 +91,9 @@ type heldClaim struct {
 	id     string
 	hashes []partition.Hash
 	keys   []Fingerprint
+	// namespaces has at most one prefix, within which the scope applies.
+	namespaces []string
+	scope      command.FreezeScope
 	// ended is closed when the claim ends.
 	ended chan struct{}
 	// expiry is the timer that ends the claim if the claim is not renewed in time.
@@ -138,6 +127,10 @@ func (all *Claims) Accept(c Claim) {
 func (all *Claims) extend(held *heldClaim, c Claim) {
 	held.hashes = append(held.hashes, all.byHash.add(held, c.Hashes)...)
 	held.keys = append(held.keys, all.byKey.add(held, c.Keys)...)
+	if c.Scope != "" {
+		held.namespaces = append(held.namespaces, all.byNamespace.add(held, []string{c.Prefix})...)
+		held.scope = c.Scope
+	}
 }
 
 // remove ends a claim, and wakes the writers that wait for it. The caller holds Claims.mu.
@@ -147,10 +140,13 @@ func (all *Claims) remove(held *heldClaim) {
 	delete(all.byID, held.id)
 	all.byHash.remove(held, held.hashes)
 	all.byKey.remove(held, held.keys)
+	all.byNamespace.remove(held, held.namespaces)
 }
 
-// HasKeys reports whether any claim lists keys, and not only hashes. It costs one atomic load.
-func (all *Claims) HasKeys() bool { return all.byKey.size.Load() > 0 }
+// HasKeys reports whether any claim lists keys or ranges, and not only hashes. It costs two atomic loads.
+func (all *Claims) HasKeys() bool {
+	return all.byKey.size.Load() > 0 || all.byNamespace.size.Load() > 0
+}
 
 // OnKey returns a channel for each claim that covers a key. The channel is closed when that claim ends.
 func (all *Claims) OnKey(key []byte) []chan struct{} { return all.earlierOnKey("", key) }
@@ -162,10 +158,22 @@ func (all *Claims) earlierOnKey(id string, key []byte) []chan struct{} {
 	if !all.HasKeys() {
 		return nil
 	}
-	fingerprints := fingerprintsOver(key)
+	own := []Fingerprint{fingerprint(key)}
+	prefix, _, _ := keyspace.CutNamespace(key)
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	return all.byKey.earlierThan(id, fingerprints)
+	ends := all.byKey.earlierThan(id, own)
+	for _, held := range all.byNamespace.claims[string(prefix)] {
+		if held.blocks(id, ends) && held.scope.Covers(key) {
+			ends = append(ends, held.ended)
+		}
+	}
+	return ends
+}
+
+// blocks reports whether the claim has priority over the claim "id", and is not yet among the ends.
+func (held *heldClaim) blocks(id string, ends []chan struct{}) bool {
+	return (id == "" || held.id < id) && !slices.Contains(ends, held.ended)
 }
 
 // earlierThan finds the claims that cover one of the partition hashes and have priority over the claim "id". If "id" is
@@ -179,7 +187,7 @@ func (all *Claims) earlierThan(id string, hashes ...partition.Hash) []chan struc
 	return all.byHash.earlierThan(id, hashes)
 }
 
-// coverAny reports whether any of the jobs has declared a key whose partition hash is claimed.
+// coverAny reports whether any of the jobs has declared a key whose partition hash its user has claimed.
 func (all *Claims) coverAny(jobs []*Job) bool {
 	if all.byHash.size.Load() == 0 {
 		return false
@@ -188,7 +196,7 @@ func (all *Claims) coverAny(jobs []*Job) bool {
 	defer all.mu.Unlock()
 	for _, j := range jobs {
 		for _, hash := range j.hashes {
-			if all.byHash.claims[hash] != nil {
+			if all.byHash.claims[hashOfUser(j.User, hash)] != nil {
 				return true
 			}
 		}
@@ -219,13 +227,13 @@ func ticketOf(id string) uint64 {
 // looking for claims on its own keys.
 func (r *Runner) HasClaims() bool { return r.claims.byHash.size.Load() > 0 }
 
-// Yield briefly waits if a round has claimed the partition hash of one of the keys. Call it before a write that is
-// not part of a job, to give that round time to commit. Claims on individual keys are enforced separately, by a
+// Yield briefly waits if a round of the user has claimed the partition hash of one of the keys. Call it before a write
+// that is not part of a job, to give that round time to commit. Claims on individual keys are enforced separately, by a
 // longer wait in package dispatch.
-func (r *Runner) Yield(keys ...[]byte) {
+func (r *Runner) Yield(user string, keys ...[]byte) {
 	var hashes []partition.Hash
 	for _, key := range keys {
-		hashes = append(hashes, partition.Of(key))
+		hashes = append(hashes, hashOfUser(user, partition.Of(key)))
 	}
 	awaitAll(r.claims.earlierThan("", hashes...), time.Now().Add(r.config.RetryTime/yieldShare))
 }
@@ -242,7 +250,7 @@ func awaitAll(ends []chan struct{}, deadline time.Time) bool {
 	return true
 }
 
-// claimIndex maps a partition hash, or the digest of a key, to the claims that cover it.
+// claimIndex maps a hash, the digest of a key or the prefix of a namespace to the claims that cover it.
 type claimIndex[T comparable] struct {
 	// size is the number of entries in the index, summed over all claims. It is atomic, so that a lookup can skip the
 	// mutex while the index is empty.
@@ -281,7 +289,7 @@ func (x *claimIndex[T]) remove(held *heldClaim, items []T) {
 func (x *claimIndex[T]) earlierThan(id string, items []T) (ends []chan struct{}) {
 	for _, item := range items {
 		for _, held := range x.claims[item] {
-			if (id == "" || held.id < id) && !slices.Contains(ends, held.ended) {
+			if held.blocks(id, ends) {
 				ends = append(ends, held.ended)
 			}
 		}

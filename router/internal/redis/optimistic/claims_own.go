@@ -1,14 +1,13 @@
 package optimistic
 
 import (
-	"bytes"
-	"iter"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -24,11 +23,23 @@ type ownClaim struct {
 	first partition.Hash
 	// awaited has the hashes of a round that only reads. It waits for earlier claims on them, but claims none.
 	awaited []partition.Hash
-	// keys holds the fingerprints of the claimed keys. It is nil until a conflict makes the round claim keys.
-	keys map[Fingerprint]bool
+	claimed claimedKeys
 	// A goroutine keeps the claim alive by announcing it repeatedly. stopRefreshing stops that goroutine, and waits
 	// for any announcement in progress. It is nil until the first call of ownClaim.renew.
 	stopRefreshing func()
+}
+
+// claimedKeys is what a round holds back from all users. It has only keys that the round's users may access.
+type claimedKeys struct {
+	// keys is nil until a conflict makes the round claim keys.
+	keys map[Fingerprint]bool
+	// ranges are those that the commit compares, as in a freeze. They belong to one user and one namespace.
+	ranges       []keyspace.Range
+	user, prefix string
+}
+
+func (c claimedKeys) hasRange(keys keyspace.Range) bool {
+	return slices.ContainsFunc(c.ranges, func(r keyspace.Range) bool { return r.Covers(keys) })
 }
 
 // waitBeforeReading delays a new round while another round has a claim on one of its partition hashes. Reading now
@@ -44,7 +55,7 @@ func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Jo
 	}
 	wait := c.runner.config.RetryTime / claimShare
 	deadline := time.Now().Add(wait)
-	c.begin(jobs[0].hashes[0])
+	c.begin(hashOfUser(jobs[0].User, jobs[0].hashes[0]))
 	c.add(jobs)
 	c.announce(wait)
 	c.awaitAll(deadline)
@@ -59,107 +70,73 @@ func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Jo
 	return jobs
 }
 
-// addKeys is called after a conflict. It adds the keys that the failed attempt has read to the claim.
+// growClaim is called after a conflict. It adds the keys and ranges that the failed attempt has read to the claim.
 //
 // wasIncomplete is true if the claim already covered some keys, and has now grown. An unclaimed key may then have
 // caused the conflict, so the caller allows more attempts.
-func (c *ownClaim) addKeys(tx *Tx, mayClaim func(scope, key []byte) bool) (wasIncomplete bool) {
+func (r *round) growClaim(tx *Tx) (wasIncomplete bool) {
+	c, first := &r.claim.claimed, r.jobs[0]
+	if c.keys == nil {
+		*c, first.claimed = first.claimed, claimedKeys{}
+	}
 	if c.keys == nil {
 		c.keys = map[Fingerprint]bool{}
 	}
-	before := len(c.keys)
-	add := func(key Fingerprint) {
+	keysBefore, rangesBefore := len(c.keys), c.ranges
+	if tx.comparesRanges() {
+		r.keepOneUser()
+		if c.user != first.User {
+			c.ranges = nil
+		}
+		rights := rightsOf(first)
+		ranges := slices.Concat(c.ranges, tx.scannedRanges(rights))
+		if tx.wide { // Its keys may be too many for fingerprints.
+			for key := range tx.reads {
+				ranges = append(ranges, rangeOfKey([]byte(key)))
+			}
+		}
+		prefix, _, _ := keyspace.CutNamespace(first.Keys[0])
+		c.ranges, c.user, c.prefix = fitRanges(ranges, rights), first.User, string(prefix)
+	}
+	for _, key := range tx.readsOutside(*c) {
 		if len(c.keys) < maxClaimKeys {
 			c.keys[key] = true
 		}
 	}
-	allScopes := true
-	for scope, key := range tx.scopes() {
-		if mayClaim(scope, key) {
-			c.keys[fingerprint(scope)] = true
-		} else {
-			allScopes = false
-		}
-	}
-	if !tx.wide || !allScopes {
-		for _, key := range tx.readsOutside(c.keys) {
-			add(key)
-		}
-	}
-	if !allScopes {
-		for key := range tx.foundRecords() {
-			add(fingerprint(key))
-		}
-	}
-	return before > 0 && len(c.keys) > before
+	grown := len(c.keys) > keysBefore || !slices.EqualFunc(rangesBefore, c.ranges, keyspace.Range.Covers)
+	return grown && keysBefore+len(rangesBefore) > 0
 }
 
-// mayClaim reports whether the round may claim a scope of a key. One that only reads holds back no key beyond the
-// permissions of its users. It claims single keys instead, and so may still conflict with new ones.
-func (r *round) mayClaim(scope, key []byte) bool {
-	if r.wrote {
-		return true
-	}
-	database, _, _ := keyspace.Parse(key)
-	ranges := database.Ranges()
-	if bytes.HasSuffix(scope, []byte(":")) { // The keys of a tag lie anywhere.
-		ranges = keyspace.WithPrefix(scope).Within(ranges)
-	}
-	return !slices.ContainsFunc(r.jobs, func(j *Job) bool {
-		return slices.ContainsFunc(ranges, func(keys keyspace.Range) bool { return !rightsOf(j).RangeAround(keys.Start).Covers(keys) })
-	})
+// keepOneUser postpones the jobs of all users but the first. Ranges and freezes have one user, whose share of time they
+// use and whose permissions bound them.
+func (r *round) keepOneUser() {
+	user := r.jobs[0].User
+	r.postponeAllBut(func(j *Job) bool { return j.User == user })
 }
 
-// scopes yields the scopes that the attempt needs, each with one of its keys. A job with very many keys (tx.wide) needs
-// one, because its commit checks whole key ranges. So does each listed range.
-func (tx *Tx) scopes() iter.Seq2[[]byte, []byte] {
-	return func(yield func(scope, key []byte) bool) {
-		for _, r := range tx.listed.sorted {
-			if !yield(r.scope(), r.Start) {
-				return
-			}
-		}
-		if tx.wide {
-			yield(tx.scope())
-		}
-	}
-}
+func (tx *Tx) comparesRanges() bool { return tx.wide || !tx.listed.isEmpty() }
 
 // readsOutside returns the fingerprints of the keys that the attempt has read but not claimed.
-func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint) {
-	isClaimed := func(f Fingerprint) bool { return claimed[f] }
+func (tx *Tx) readsOutside(claimed claimedKeys) (missing []Fingerprint) {
 	for _, e := range tx.entries {
-		if !e.blind && !slices.ContainsFunc(fingerprintsOver(e.key), isClaimed) {
-			missing = append(missing, fingerprint(e.key))
+		if e.blind || slices.ContainsFunc(claimed.ranges, func(r keyspace.Range) bool { return r.Contains(e.key) }) {
+			continue
+		}
+		if key := fingerprint(e.key); !claimed.keys[key] {
+			missing = append(missing, key)
 		}
 	}
 	return missing
 }
 
-// scope returns the narrowest scope that includes all keys and ranges of the attempt, and one of those keys.
-func (tx *Tx) scope() (narrowest, key []byte) {
-	keys := slices.Collect(tx.pages.loaded.UsedBounds())
-	for _, e := range tx.entries {
-		keys = append(keys, e.key)
-	}
-	for _, scope := range scopesOf(keys[0]) {
-		lacks := func(key []byte) bool {
-			return !slices.ContainsFunc(scopesOf(key), func(other []byte) bool { return bytes.Equal(other, scope) })
-		}
-		if !slices.ContainsFunc(keys, lacks) {
-			return scope, keys[0]
-		}
-	}
-	return nil, keys[0] // the root, although the keys of one job never lie in several namespaces
-}
-
 // renew starts or extends the round's claim after a conflict (X18). The claim covers the jobs' partition hashes, and
 // the hash on which the conflict occurred ("contested"). A round that has not written claims only keys, because
-// a hash stands for other keys too, or for a whole namespace. Its claim has a random hash, since routers expect one.
+// a hash stands for other keys too. Its claim has a random hash, since routers expect one.
 //
 // The claim's duration is based on attemptTime, the length of the round's longest attempt so far. The next attempt
 // could take longer and outlast the claim. So a goroutine keeps extending the claim until the round ends.
 func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration, writes bool) {
+	contested = hashOfUser(jobs[0].User, contested)
 	if !writes && c.stopRefreshing == nil {
 		c.end() // The round may have claimed its hashes before it read.
 		c.begin(partition.Hash(rand.Uint32()))
@@ -173,7 +150,9 @@ func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time
 	} else {
 		c.awaited = append(c.awaited[:0], contested)
 		for _, j := range jobs {
-			c.awaited = append(c.awaited, j.hashes...)
+			for _, hash := range j.hashes {
+				c.awaited = append(c.awaited, hashOfUser(j.User, hash))
+			}
 		}
 	}
 	if c.stopRefreshing != nil {
@@ -212,7 +191,7 @@ func (c *ownClaim) add(jobs []*Job) {
 	for _, j := range jobs {
 		for _, hash := range j.hashes {
 			if len(c.hashes) < maxClaimHashes {
-				c.hashes[hash] = true
+				c.hashes[hashOfUser(j.User, hash)] = true
 			}
 		}
 	}
@@ -224,7 +203,10 @@ func (c *ownClaim) announce(extra time.Duration) Claim {
 	config := &c.runner.config
 	hashes := slices.AppendSeq([]partition.Hash{c.first}, maps.Keys(c.hashes))
 	lasts := min(config.RetryTime/claimShare+extra, config.RetryTime/longestClaimShare)
-	claim := Claim{Hashes: hashes, Keys: slices.Collect(maps.Keys(c.keys)), ID: c.id, For: lasts}
+	claim := Claim{Hashes: hashes, Keys: slices.Collect(maps.Keys(c.claimed.keys)), ID: c.id, For: lasts}
+	if len(c.claimed.ranges) > 0 {
+		claim.Scope, claim.Prefix = command.NewFreezeScope(c.claimed.user, c.claimed.ranges), c.claimed.prefix
+	}
 	config.Announce(claim)
 	return claim
 }
@@ -233,6 +215,16 @@ func (c *ownClaim) announce(extra time.Duration) Claim {
 // partition hashes. It returns when they have ended, or at the deadline.
 func (c *ownClaim) awaitAll(deadline time.Time) {
 	awaitAll(c.runner.claims.earlierThan(c.id, slices.AppendSeq(slices.Clone(c.awaited), maps.Keys(c.hashes))...), deadline)
+}
+
+// awaitWrittenKeys waits for the earlier claims on the keys that the failed attempt has written. Those of other users
+// share no hash with this claim, and their commits would probably defeat the next attempt.
+func (c *ownClaim) awaitWrittenKeys(tx *Tx, deadline time.Time) {
+	for _, e := range tx.entries {
+		if e.written && !awaitAll(c.runner.claims.earlierOnKey(c.id, e.key), deadline) {
+			return
+		}
+	}
 }
 
 // end tells all routers that the claim is over, if the round has announced one.
@@ -245,8 +237,8 @@ func (c *ownClaim) end() {
 	}
 }
 
-// awaitClaims waits for the claims that block this round's writes. A claim blocks a write if it covers the key or the
-// key's partition hash. If the round has a claim too, it waits only for claims with lower IDs.
+// awaitClaims waits for the claims that block this round's writes. A claim blocks a write if it covers the key, or the
+// key's partition hash for the round's user. If the round has a claim too, it waits only for claims with lower IDs.
 //
 // After a timeout, ok is false, and "claimed" is the hash of the blocked key. The time spent waiting is added to the
 // jobs' deadlines. No lock is held during the wait.
@@ -254,7 +246,7 @@ func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 	if !r.runner.HasClaims() || len(r.jobs) == 0 {
 		return 0, true
 	}
-	all, began, deadline := r.runner.claims, time.Now(), r.waitUntil()
+	all, began := r.runner.claims, time.Now()
 	defer func() {
 		r.refund(time.Since(began))
 		tx.setDeadline(r.jobs)
@@ -263,15 +255,29 @@ func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 		if !e.written {
 			continue
 		}
-		ends := append(all.earlierThan(r.claim.id, e.hash), all.earlierOnKey(r.claim.id, e.key)...)
+		ends := append(all.earlierThan(r.claim.id, hashOfUser(tx.user, e.hash)), all.earlierOnKey(r.claim.id, e.key)...)
 		if len(ends) > 0 {
 			r.endFreeze() // The earlier round may be waiting for it.
 		}
-		if !awaitAll(ends, deadline) {
-			return e.hash, false
+		// The claims' rounds run one after the other, so the wait goes on for as long as they make progress.
+		for !awaitAll(ends, r.waitUntil()) {
+			before := len(ends)
+			ends = slices.DeleteFunc(ends, hasEnded)
+			if len(ends) == before {
+				return e.hash, false
+			}
 		}
 	}
 	return 0, true
+}
+
+func hasEnded(claim chan struct{}) bool {
+	select {
+	case <-claim:
+		return true
+	default:
+		return false
+	}
 }
 
 // waitUntil returns the time at which the round must stop waiting for other rounds' claims, if it starts waiting now.

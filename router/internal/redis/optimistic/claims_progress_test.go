@@ -38,7 +38,7 @@ func (s *starvation) keepWriting(keys int) {
 }
 
 // walk submits a job that takes the given time to read so many undeclared keys, and then counts its commit in the key
-// with the user's name. Each user has a queue of its own, as if it used another router.
+// with the user's name, and in one of all users. Each user has a queue of its own, as if it used another router.
 func (s *starvation) walk(user string, keys int, takes time.Duration) <-chan error {
 	done := make(chan error, 1)
 	s.Submit(&Job{
@@ -55,7 +55,7 @@ func (s *starvation) walk(user string, keys int, takes time.Duration) <-chan err
 				case <-time.After(takes / time.Duration(keys)):
 				}
 			}
-			return writes(command.Increment, shop+user)(tx)
+			return writes(command.Increment, shop+user+" "+shop+"all")(tx)
 		},
 	})
 	return done
@@ -104,6 +104,15 @@ func TestLongJobsOfSeveralRoutersTakeTurns(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestACommitOutlastsTheTurnsOfTwoLongJobs(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		s, hot := newStarvation(t, 0), []Fingerprint{fingerprint([]byte(shop + "hot"))}
+		s.Claims().Accept(Claim{Hashes: hashes("a"), Keys: hot, ID: "second", For: 2 * longestRun})
+		s.Claims().Accept(Claim{Hashes: hashes("a"), Keys: hot, ID: "first", For: longestRun})
+		s.wantOneCommit("hot", s.submit("ann", "third", "hot", writes(command.Increment, shop+"hot")))
+	})
 }
 
 func TestAJobDoesNotRunOutOfTimeBehindTheConflictsOfAnother(t *testing.T) {

@@ -74,7 +74,7 @@ func TestALongJobOutlastsPlainWritersOfItsString(t *testing.T) {
 				err := s.besideWriter(sends(getRequest([]byte(shop+"hot"))), computes, func() {
 					others.Go(func() {
 						began := time.Now()
-						s.Yield([]byte(shop + "cold"))
+						s.Yield("ann", []byte(shop+"cold"))
 						if waited := time.Since(began); waited > s.config.RetryTime/yieldShare || s.Claims().OnKey([]byte(shop+"cold")) != nil {
 							t.Errorf("the write of another key has waited for %v", waited)
 						}

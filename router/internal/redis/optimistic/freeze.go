@@ -34,6 +34,8 @@ type ownFreeze struct {
 	shards map[ident.ShardID]*shardFreeze
 	// expired says that a key of the last failed attempt has expired during it.
 	expired bool
+	// claimsLong says that all the time of the freeze counts against its user's share, because of the round's claim.
+	claimsLong bool
 	// end is nil unless the current attempt has begun a freeze. It does not block.
 	end func()
 }
@@ -50,19 +52,19 @@ func (f *ownFreeze) isNeeded() bool { return len(f.shards) > 0 }
 // planFreeze follows a conflict, and reports whether the next attempt will freeze further keys.
 //
 // A job of few keys first tries without, because it seldom loses a key again, and a freeze delays other clients. A round
-// that only reads also freezes if it claims keys for long, because the shards then hold it to its user's share (X64).
+// also freezes if it claims keys for long, because the shards then hold it to its user's share (X64).
 func (r *round) planFreeze(tx *Tx, conflicts int) (grown bool) {
 	f := &r.freeze
 	f.expired = tx.hasExpiredRead()
-	allKeys := r.isEvictable() || (!r.wrote && r.attemptTime >= longReadClaim && (r.isSlow() || conflicts >= claimAfter))
-	isExposed := tx.hasManyReads() || r.isSlow() || conflicts > claimAfter || (allKeys && !r.isEvictable())
-	if !f.isNeeded() && (!isExposed || (!f.expired && !allKeys)) {
+	claimsLong := r.claimsLong(tx)
+	isExposed := tx.hasManyReads() || r.isSlow() || conflicts > claimAfter
+	needed := (isExposed && (f.expired || r.isEvictable())) || (claimsLong && (r.isSlow() || conflicts >= claimAfter))
+	if !f.isNeeded() && !needed {
 		return false
 	}
-	// A freeze has one user, whose share it uses and whose permissions bound it.
-	if user := r.jobs[0].User; slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.User != user }) {
-		r.postponeAllBut(func(j *Job) bool { return j.User == user })
-	}
+	f.claimsLong = f.claimsLong || claimsLong
+	allKeys := r.isEvictable() || f.claimsLong
+	r.keepOneUser()
 	if f.shards == nil {
 		f.shards = map[ident.ShardID]*shardFreeze{}
 	}
@@ -75,9 +77,13 @@ func (r *round) planFreeze(tx *Tx, conflicts int) (grown bool) {
 	read := map[ident.ShardID][]keyspace.Range{}
 	for key := range tx.reads {
 		shard := shardOf([]byte(key))
-		read[shard] = append(read[shard], keyspace.Between([]byte(key), []byte(key+"\x00")))
+		read[shard] = append(read[shard], rangeOfKey([]byte(key)))
 	}
 	scanned := tx.scannedRanges(rights)
+	if len(f.shards) == 0 && f.claimsLong { // The claim has only absent keys, but some shard must count its time.
+		key := r.jobs[0].Keys[0]
+		f.shards[shardOf(key)] = &shardFreeze{key: key, ranges: []keyspace.Range{rangeOfKey(key)}}
+	}
 	for shard, plan := range f.shards {
 		before := plan.ranges
 		plan.ranges = fitRanges(slices.Concat(before, read[shard], scanned), rights)
@@ -87,6 +93,12 @@ func (r *round) planFreeze(tx *Tx, conflicts int) (grown bool) {
 		}
 	}
 	return grown
+}
+
+// claimsLong reports whether a claim for the attempt counts against its user's share (X64). That of a short write to few
+// keys does not, even if the stores are slow, or hot keys would lose most of their throughput.
+func (r *round) claimsLong(tx *Tx) bool {
+	return r.attemptTime >= longClaim && (!r.wrote || tx.hasManyReads() || tx.comparesRanges() || r.computeTime >= longClaim/2)
 }
 
 func (tx *Tx) hasManyReads() bool { return len(tx.reads)+tx.listed.keys >= freezeAtOnceKeys || tx.wide }
@@ -146,7 +158,7 @@ func (r *round) beginFreeze(tx *Tx) (shareWait time.Duration) {
 	for _, plan := range f.shards {
 		scope := command.NewFreezeScope(r.jobs[0].User, plan.ranges)
 		begins = append(begins, &kvpb.SetFreezeRequest{Key: plan.key, Scope: []byte(scope)})
-		later = append(later, &kvpb.SetFreezeRequest{Key: plan.key, ClaimsKeys: !r.wrote})
+		later = append(later, &kvpb.SetFreezeRequest{Key: plan.key, ClaimsKeys: !r.wrote || f.claimsLong})
 	}
 	for tries := 0; ; tries++ {
 		id := rand.Uint64() | 1
@@ -172,6 +184,7 @@ func (r *round) beginFreeze(tx *Tx) (shareWait time.Duration) {
 
 // awaitShare ends a round whose user may not freeze yet. Its jobs wait outside the queue, and claim nothing meanwhile.
 func (r *round) awaitShare(wait time.Duration) {
+	r.jobs[0].claimed = r.claim.claimed
 	for _, j := range r.jobs {
 		j.Deadline = j.Deadline.Add(min(wait, j.latestDeadline().Sub(j.Deadline)))
 		switch {

@@ -114,6 +114,10 @@ func joinRanges(ranges []keyspace.Range, joins func(i int, last, next keyspace.R
 	return joined
 }
 
+func rangeOfKey(key []byte) keyspace.Range {
+	return keyspace.Between(key, append(slices.Clip(key), 0))
+}
+
 func rangeBytes(start, end []byte) int { return 4 + len(start) + len(end) }
 
 func sharedBytes(a, b []byte) (n int) {

@@ -14,7 +14,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // prefixRights lets a user access the keys with one of the prefixes.
@@ -129,7 +128,6 @@ func TestAJobThatWritesAfterASnapshotIsComparedAndFreezesWhatItHasRead(t *testin
 	})
 }
 
-// Both the hash and the scope would stand for the whole namespace.
 func TestAReaderWithoutASnapshotClaimsNothingBeyondItsPermissions(t *testing.T) {
 	for _, wideAfterKeys := range []int{MaxKeys, 10} {
 		waittest.InVirtualTime(t, func(t *testing.T) {
@@ -141,13 +139,7 @@ func TestAReaderWithoutASnapshotClaimsNothingBeyondItsPermissions(t *testing.T) 
 				t.Fatalf("%d claims: %v", len(r.claims), err)
 			}
 			r.wantOnlyReportsFrozen()
-			lock := []byte(shop + "billing/lock")
-			for _, c := range r.claims {
-				isClaimed := func(f Fingerprint) bool { return slices.Contains(c.Keys, f) }
-				if slices.Contains(c.Hashes, partition.Of(lock)) || slices.ContainsFunc(fingerprintsOver(lock), isClaimed) {
-					t.Fatalf("wide after %d keys: a claim covers the lock", wideAfterKeys)
-				}
-			}
+			r.wantOnlyReportsClaimed()
 		})
 	}
 }

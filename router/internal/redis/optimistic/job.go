@@ -125,6 +125,9 @@ type Job struct {
 	// "conflicts" counts the job's failed attempts, for the error message if the job runs out of time. It is updated
 	// whenever a round gives up because of this job's conflicts (backoff.go).
 	conflicts int
+	// claimed is what the job's round had claimed when it ended to wait for its user's share. The next round starts from
+	// it, or it would spend the new share on finding the same keys again.
+	claimed claimedKeys
 	// retryUntil is the deadline for retrying the job after conflicts. It is zero until the job is first parked
 	// because of repeated conflicts.
 	retryUntil time.Time

@@ -227,8 +227,9 @@ const (
 	maxFreezeRangeBytes = command.MaxFreezeScopeBytes - 512
 	// maxFreezeBoundBytes is the length beyond which a key is frozen by its beginning.
 	maxFreezeBoundBytes = 256
-	// longReadClaim is the length of an attempt from which the claim of a round that only reads counts against its share.
-	longReadClaim = 100 * time.Millisecond
+	// longClaim is the length of an attempt from which its claim can count against the user's share. A longer one
+	// would miss the long runs that a conflict has cut short.
+	longClaim = validateEvery
 )
 
 // These limits apply to an [ownSnapshot].

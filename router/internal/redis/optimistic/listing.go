@@ -158,12 +158,3 @@ func (s listedRanges) addTo(c *commit) {
 	}
 	c.oneHash = c.oneHash && s.hasOnlyHash(c.hash)
 }
-
-// scope returns the narrowest scope of a claim that includes the range.
-func (r listedRange) scope() []byte {
-	scopes := scopesOf(r.Start)
-	if i := slices.IndexFunc(scopes, func(scope []byte) bool { return keyspace.WithPrefix(scope).Covers(r.Range) }); i >= 0 {
-		return scopes[i]
-	}
-	return scopes[len(scopes)-1]
-}

@@ -59,6 +59,8 @@ type round struct {
 	wrote bool
 	// attemptTime is the duration of the round's longest attempt, without its wait for claims.
 	attemptTime time.Duration
+	// computeTime is the duration of the longest run of one job, without its waits for reads.
+	computeTime time.Duration
 }
 
 // run runs the round's jobs and commits them. When it returns, each job has finished, has been postponed to the next
@@ -118,7 +120,7 @@ func (r *round) commit() (err error) {
 			tx.restart(c)
 			continue
 		}
-		if wasIncomplete := r.claim.addKeys(tx, r.mayClaim); wasIncomplete || freezesMore {
+		if wasIncomplete := r.growClaim(tx); wasIncomplete || freezesMore {
 			backOffAt = max(backOffAt, min(conflicts+claimedAttempts, maxConflicts))
 		}
 		if conflicts == backOffAt {
@@ -143,7 +145,9 @@ func (r *round) restartUnderClaim(tx *Tx, c *conflict) {
 	first := r.claim.stopRefreshing == nil
 	r.claim.renew(c.hash, r.jobs, r.attemptTime, r.wrote)
 	began := time.Now()
-	r.claim.awaitAll(r.waitUntil())
+	until := r.waitUntil()
+	r.claim.awaitAll(until)
+	r.claim.awaitWrittenKeys(tx, until)
 	r.noteWait(kvpb.Wait_CAUSE_CLAIM, time.Since(began))
 	if r.isSlow() {
 		time.Sleep(r.runner.config.RetryTime / drainShare) // Let other routers' writes in flight finish. No signal says when they have.
@@ -153,7 +157,7 @@ func (r *round) restartUnderClaim(tx *Tx, c *conflict) {
 		c = &conflict{} // The records that came with the conflict may expire before the freeze begins.
 	}
 	tx.restart(c)
-	tx.claimed, tx.newlyClaimed = r.claim.keys, first
+	tx.claimed, tx.newlyClaimed = r.claim.claimed, first
 }
 
 // attempt runs the jobs and sends their commit. It returns a conflict if the jobs must run again.
@@ -306,7 +310,9 @@ func (r *round) runJobs(tx *Tx) error {
 		}
 		waits, last = tx.waits, nil
 		tx.limit = limitAfter(len(r.jobs))
+		runBegan, waitedBefore := time.Now(), tx.waited
 		err := tx.run(j)
+		r.computeTime = max(r.computeTime, time.Since(runBegan)-(tx.waited-waitedBefore))
 		j.alone = j.alone || tx.commitCost.costly() || tx.Extended()
 		if err == nil && j.alone && len(r.jobs) > 0 {
 			tx.rollBack()

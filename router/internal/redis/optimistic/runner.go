@@ -133,7 +133,7 @@ func (r *Runner) Queued(user string, keys [][]byte) bool {
 	defer r.mu.Unlock()
 	for _, key := range keys[:min(len(keys), maxLeadingKeys)] {
 		hash := partition.Of(key)
-		if r.assigned.byUser[userHash{user, hash}].jobs > 0 || len(r.claims.earlierThan("", hash)) > 0 {
+		if r.assigned.byUser[userHash{user, hash}].jobs > 0 || len(r.claims.earlierThan("", hashOfUser(user, hash))) > 0 {
 			return true
 		}
 	}

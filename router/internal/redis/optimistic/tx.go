@@ -42,9 +42,8 @@ type Tx struct {
 	restarted bool
 	// chunkConflicts counts, over all attempts, the strings that have changed before their chunks were read.
 	chunkConflicts int
-	// claimed holds the 64-bit digests of the keys that the round has claimed, or is nil if there are none. It does
-	// not change while a job runs.
-	claimed map[Fingerprint]bool
+	// claimed is what the round has claimed. It does not change while a job runs.
+	claimed claimedKeys
 	// newlyClaimed is true during the first attempt after the round has claimed its keys. Writes that were sent
 	// before the claim can still change those keys. So validateDuring keeps checking a long-running job for stale
 	// reads, even if the job has read nothing new since the last check.

@@ -102,10 +102,10 @@ func (tx *Tx) runIsLate(ctx context.Context) bool {
 func (tx *Tx) runExceedsClaim(ctx context.Context) bool {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	if ctx.Err() != nil || tx.claimed == nil {
+	if ctx.Err() != nil || tx.claimed.keys == nil {
 		return false
 	}
-	isUnclaimed := func(r listedRange) bool { return !tx.claimed[fingerprint(r.scope())] }
+	isUnclaimed := func(r listedRange) bool { return !tx.claimed.hasRange(r.Range) }
 	return tx.wide || slices.ContainsFunc(tx.listed.sorted, isUnclaimed) || len(tx.readsOutside(tx.claimed)) > 0
 }
 

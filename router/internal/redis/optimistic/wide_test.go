@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -181,33 +180,6 @@ func TestAWideJobKnowsTheTimeOfEachKeysShard(t *testing.T) {
 			t.Errorf("%v, %v", got, err)
 		}
 	})
-}
-
-func TestAWideJobClaimsTheNarrowestScopeOfItsKeys(t *testing.T) {
-	for keys, want := range map[string]string{
-		shop + "a:1 " + shop + "a:2":         "{__ns:shop__}",
-		spread + "a:{t} " + spread + "b:{t}": "__ns:big__:{t}",
-		spread + "a:1 " + spread + "a:{t}":   spread + "a:",
-		spread + "a:1 " + spread + "b:1":     "__ns:big__:",
-		"a:1 a:2":                            "a:",
-		"a b":                                "",
-	} {
-		waittest.InVirtualTime(t, func(t *testing.T) {
-			var claimed []Fingerprint
-			err := <-withJobs(t, 0, 1).start(keys, func(tx *Tx) error {
-				defer func() { scope, _ := tx.scope(); claimed = []Fingerprint{fingerprint(scope)} }()
-				return writes(command.Increment, keys)(tx)
-			})
-			if err != nil || !slices.Equal(claimed, []Fingerprint{fingerprint([]byte(want))}) {
-				t.Fatalf("%s: %v, and it does not claim %q", keys, err, want)
-			}
-			for key := range strings.FieldsSeq(keys) {
-				if !slices.Contains(fingerprintsOver([]byte(key)), claimed[0]) {
-					t.Errorf("a write of %s passes the claim", key)
-				}
-			}
-		})
-	}
 }
 
 func TestAJobWithTooManyKeysIsRefusedAndChangesNothing(t *testing.T) {

@@ -41,7 +41,7 @@ func (b *batch) startJob(j *optimistic.Job) {
 }
 
 // yieldToScripts gives scripts time to commit after they have had repeated conflicts. Such scripts claim the
-// partition hashes of their keys. If the batch writes to a claimed hash, the method waits briefly. It waits only once
+// partition hashes of their keys. If the batch writes to a hash that its user has claimed, the method waits briefly. It waits only once
 // for the whole batch.
 func (c *conn) yieldToScripts() {
 	if !c.server.runner.HasClaims() {
@@ -53,7 +53,7 @@ func (c *conn) yieldToScripts() {
 			written = slices.AppendSeq(written, s.keys())
 		}
 	}
-	c.server.runner.Yield(written...)
+	c.server.runner.Yield(c.caller.Name(), written...)
 }
 
 // kindInScript returns the category that tells package eval how to execute the command when a script calls it.

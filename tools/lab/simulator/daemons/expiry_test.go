@@ -122,7 +122,7 @@ func TestAScriptEndsWhileItsKeysExpire(t *testing.T) {
 	})
 }
 
-// In the spread cache, the script claims only the first word of its keys. The other client's writes go on, and cause evictions.
+// The script claims only the range of its keys. The other client's writes go on, and cause evictions.
 func TestAScriptEndsWhileItsKeysAreEvicted(t *testing.T) {
 	inSceneWithLatency(t, func(s *scene) {
 		for _, as := range []tenant{oneShardTenant, spreadTenant} {
