@@ -246,7 +246,7 @@ func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 	if !r.runner.HasClaims() || len(r.jobs) == 0 {
 		return 0, true
 	}
-	all, began := r.runner.claims, time.Now()
+	began := time.Now()
 	defer func() {
 		r.refund(time.Since(began))
 		tx.setDeadline(r.jobs)
@@ -255,9 +255,13 @@ func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 		if !e.written {
 			continue
 		}
-		ends := append(all.earlierThan(r.claim.id, hashOfUser(tx.user, e.hash)), all.earlierOnKey(r.claim.id, e.key)...)
-		if len(ends) > 0 {
-			r.endFreeze() // The earlier round may be waiting for it.
+		ends := r.claimsBefore(tx, e)
+		if len(ends) == 0 {
+			continue
+		}
+		r.endFreeze() // The earlier round may be waiting for it.
+		if !awaitAll(ends, time.Now().Add(min(r.runner.config.RetryTime/drainShare, time.Until(r.waitUntil())))) {
+			ends = r.claimsBefore(tx, e) // A claim that goes before these may have been on its way.
 		}
 		// The claims' rounds run one after the other, so the wait goes on for as long as they make progress.
 		for !awaitAll(ends, r.waitUntil()) {
@@ -269,6 +273,11 @@ func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 		}
 	}
 	return 0, true
+}
+
+func (r *round) claimsBefore(tx *Tx, e entry) []chan struct{} {
+	all := r.runner.claims
+	return append(all.earlierThan(r.claim.id, hashOfUser(tx.user, e.hash)), all.earlierOnKey(r.claim.id, e.key)...)
 }
 
 func hasEnded(claim chan struct{}) bool {

@@ -110,7 +110,9 @@ func TestACommitOutlastsTheTurnsOfTwoLongJobs(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		s, hot := newStarvation(t, 0), []Fingerprint{fingerprint([]byte(shop + "hot"))}
 		s.Claims().Accept(Claim{Hashes: hashes("a"), Keys: hot, ID: "second", For: 2 * longestRun})
-		s.Claims().Accept(Claim{Hashes: hashes("a"), Keys: hot, ID: "first", For: longestRun})
+		time.AfterFunc(time.Millisecond, func() { // The announcements arrive out of order.
+			s.Claims().Accept(Claim{Hashes: hashes("a"), Keys: hot, ID: "first", For: longestRun})
+		})
 		s.wantOneCommit("hot", s.submit("ann", "third", "hot", writes(command.Increment, shop+"hot")))
 	})
 }
