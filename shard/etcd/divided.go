@@ -38,6 +38,10 @@ type progress struct {
 	SinceMs, RestMs uint64
 	// From is the key at which the present range goes on. It is nil at the start of a range.
 	From []byte
+	// LeaseWaits says that an expired lease has met this work or its rest, and has the next turn (E23).
+	LeaseWaits bool
+	// Incomplete is the latest revision whose writes damage has ended. Later work keeps it, for the sender to find (E22).
+	Incomplete int64
 
 	// Digest identifies the Txn of a survey. Tallies are its results so far, and the last is incomplete if From is set.
 	Digest  [sha256.Size]byte
@@ -56,6 +60,8 @@ func (p *progress) encode() []byte {
 	e.uint(p.SinceMs)
 	e.uint(p.RestMs)
 	e.bytes(p.From)
+	e.flags(p.LeaseWaits)
+	e.uint(uint64(p.Incomplete))
 	switch p.Phase {
 	case surveying:
 		e = append(e, p.Digest[:]...)
@@ -78,6 +84,8 @@ func (p *progress) encode() []byte {
 func decodeProgress(b []byte) (progress, error) {
 	d := newDecoder(b)
 	p := progress{Phase: phase(d.upTo(uint64(phases - 1))), SinceMs: d.uint(), RestMs: d.upTo(maxRestMs), From: d.bytes()}
+	d.flags(&p.LeaseWaits)
+	p.Incomplete = d.revision()
 	switch p.Phase {
 	case surveying:
 		copy(p.Digest[:], d.take(sha256.Size))
@@ -96,6 +104,16 @@ func decodeProgress(b []byte) (progress, error) {
 		return progress{}, err
 	}
 	return p, nil
+}
+
+// CheckComplete returns an error if damage may have ended the divided writes of a revision. It needs the value of the `p`
+// record, read after those writes. The record names only the latest such revision, so earlier ones are in doubt too.
+func CheckComplete(record []byte, revision int64) error {
+	p, err := decodeProgress(record)
+	if err != nil || p.Incomplete >= revision {
+		return Damaged
+	}
+	return nil
 }
 
 // progress returns the zero value for a record that is missing or damaged. If the head awaits another phase, the next
@@ -127,10 +145,27 @@ func (m *machine) exceedsStep(changes int) bool { return changes > stepChanges.G
 // beginDivided returns the progress of new work, or [Busy] during the rest after the last.
 func (m *machine) beginDivided(first phase) (progress, error) {
 	last, err := m.progress()
-	if err == nil && remainingMs(last.SinceMs, last.RestMs, m.nowMs) > 0 {
+	restMs := last.RestMs
+	if last.LeaseWaits && !m.isTimer {
+		restMs += leaseTurnMs
+	}
+	if err == nil && remainingMs(last.SinceMs, restMs, m.nowMs) > 0 {
 		err = Busy
 	}
-	return progress{Phase: first, SinceMs: m.nowMs}, err
+	return progress{Phase: first, SinceMs: m.nowMs, Incomplete: last.Incomplete}, err
+}
+
+// postpone sets the timer of an expired lease again, and reserves the turn after the present work for it.
+func (m *machine) postpone(id int64, t Timer) error {
+	p, err := m.progress()
+	if err == nil && !p.LeaseWaits {
+		p.LeaseWaits = true
+		err = m.records.Put(m.prefix.Progress(), p.encode())
+	}
+	if err != nil {
+		return err
+	}
+	return m.setTimer(id, postponeMs, t)
 }
 
 // suspend ends a step that has left work. The timer of lease 0 takes over unless another step comes first.
@@ -154,7 +189,7 @@ func (m *machine) advance() error {
 	case p.Phase == writing:
 		return m.resumeWrites(&p)
 	case p.Phase == resting:
-		return cmp.Or(m.endDivided(&p), error(Damaged))
+		return m.endDamaged(&p)
 	}
 	return m.endDivided(&p)
 }
@@ -171,7 +206,7 @@ func (m *machine) advanceWrites() (pending bool, err error) {
 	return m.head.Divided, err
 }
 
-// conclude takes a step for a caller that has nobody to tell about damage. The work has then ended.
+// conclude takes a step for a caller that does not report damage. The work has then ended.
 func (m *machine) conclude() error {
 	if err := m.advance(); !errors.Is(err, Damaged) {
 		return err
@@ -189,6 +224,12 @@ func (m *machine) advanceIfOverdue() (stepped bool, err error) {
 	return true, m.conclude()
 }
 
+// endDamaged ends the work with the changes so far. The step may not be the sender's, so the progress keeps the failure.
+func (m *machine) endDamaged(p *progress) error {
+	p.Incomplete = m.head.Revision + 1
+	return cmp.Or(m.endDivided(p), error(Damaged))
+}
+
 // endDivided makes the changes visible, if there are any. It also takes a step of the history, whose timer it has borrowed.
 func (m *machine) endDivided(p *progress) error {
 	_, changed, err := m.records.Get(m.prefix.Change(After(m.head.Revision)))
@@ -199,7 +240,8 @@ func (m *machine) endDivided(p *progress) error {
 		m.head.Revision++
 	}
 	m.head.Divided = false
-	rest := progress{SinceMs: m.nowMs, RestMs: min((m.nowMs-min(p.SinceMs, m.nowMs))/restPart, maxRestMs)}
+	restMs := min((m.nowMs-min(p.SinceMs, m.nowMs))/restPart, maxRestMs)
+	rest := progress{SinceMs: m.nowMs, RestMs: restMs, LeaseWaits: p.LeaseWaits, Incomplete: p.Incomplete}
 	if err := m.records.Put(m.prefix.Progress(), rest.encode()); err != nil {
 		return err
 	}

@@ -203,3 +203,36 @@ func TestDamageEndsDividedWritesAndNotTheEtcd(t *testing.T) {
 		s.must(transact(put("k", nil, 0)))
 	}
 }
+
+func TestLongTxnsDoNotKeepAnExpiredLeaseAlive(t *testing.T) {
+	defer threshold.UseTiny()()
+	s := newLeasedEtcd(t, 9)
+	long := comparingAll(etcd.TargetMod)
+	s.wait(minute - 50)
+	for range 2 * second {
+		// The next Txn begins as soon as it may, before the timers of that millisecond.
+		s.nowMs++
+		if s.sendOnce(long).Refusal == 0 {
+			s.sendOnce(long)
+		}
+		s.wait(0)
+		if s.count(s.head().Revision) == 0 {
+			return
+		}
+	}
+	t.Error("the lease has kept its keys")
+}
+
+func TestLaterWorkKeepsTheRevisionThatDamageHasEnded(t *testing.T) {
+	defer threshold.UseTiny()()
+	s := newLeasedEtcd(t, 9)
+	s.beginWrites(transact(deleteAll))
+	must(0, s.store(prefix.Operations(), []byte("damaged"), 0))
+	s.wait(5 * second)
+	damaged := s.head().Revision
+	later := s.must(transact(deleteAll)).Revision
+	progress := s.records[string(prefix.Progress())].Value
+	if etcd.CheckComplete(progress, damaged) == nil || etcd.CheckComplete(progress, later) != nil {
+		t.Errorf("after revisions %d and %d, the progress is %x", damaged, later, progress)
+	}
+}

@@ -2,7 +2,6 @@ package etcd
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 )
 
@@ -16,7 +15,8 @@ func (m *machine) beginTxnWrites(x *transaction) (Outcome, error) {
 			}
 		}
 	}
-	p := progress{Phase: writing, SinceMs: x.survey.SinceMs, Next: After(m.head.Revision)}
+	p := x.survey.progress
+	p.Phase, p.From, p.Next = writing, nil, After(m.head.Revision)
 	if err := m.write(&p, ops); err != nil || !m.head.Divided {
 		return x.out, err
 	}
@@ -51,7 +51,7 @@ func (m *machine) resumeWrites(p *progress) error {
 	d := commandDecoder{decoder: newDecoder(r.Value), opsLeft: MaxOps}
 	ops := d.ops(MaxDepth)
 	if d.finish("the operations") != nil || (&Command{Kind: Transact, Txn: Txn{Then: ops}}).check() != 0 {
-		return cmp.Or(m.endDivided(p), error(Damaged))
+		return m.endDamaged(p)
 	}
 	return m.write(p, ops)
 }
@@ -69,7 +69,7 @@ func (m *machine) write(p *progress, ops []Op) (err error) {
 	}
 	switch _, refused := refusalOf(err); {
 	case refused:
-		return cmp.Or(m.endDivided(p), error(Damaged))
+		return m.endDamaged(p)
 	case err != nil:
 		return err
 	case done:

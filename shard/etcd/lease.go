@@ -191,7 +191,7 @@ func (m *machine) expire(id int64, graceMs uint64) error {
 		_, err = m.revoke(id)
 	}
 	if errors.Is(err, Busy) {
-		return m.setTimer(id, postponeMs, t)
+		return m.postpone(id, t)
 	}
 	if _, refused := refusalOf(err); refused { // Trying again would not help, and a restore restarts the timer.
 		return m.records.Delete(m.prefix.Timer(id))

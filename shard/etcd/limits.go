@@ -49,6 +49,9 @@ const (
 	maxRestMs = 1000
 	// postponeMs is how long an expired lease waits for divided work, before it tries again.
 	postponeMs = 100
+	// leaseTurnMs follows the rest if a lease has waited. Only an expiry may then begin divided work. It covers postponeMs,
+	// and a Reap that is late.
+	leaseTurnMs = 500
 )
 
 // These values apply to leases.

@@ -30,7 +30,8 @@ func (s etcds) Apply(head, encoded []byte) (effect.Outcome, error) {
 	s.m.evaluator.Work += r.work + r.copied
 	s.m.evaluator.Copied += r.copied
 	s.m.evaluator.Created += max(0, r.grown-len(encoded))
-	if errors.Is(err, errReadOnly) {
+	// Divided work pauses in a read-only shard, so a command that waited for it would only time out.
+	if errors.Is(err, errReadOnly) || (r.refusesWrites && out.Refusal == etcd.Busy) {
 		return effect.Outcome{Refusal: effect.ReadOnly}, nil
 	}
 	return effect.Outcome{Applied: true, Version: r.headVersion, Reply: string(out.Encode())}, err

@@ -202,7 +202,7 @@ func (s *space) readLease(ctx context.Context, id int64) (leaseState, error) {
 //
 // The result's records are from after the list. So a lease that ends meanwhile is unknown, and has no partial list.
 func (r *reader) leaseWithKeys(id int64) (leaseState, error) {
-	s, since := r.space, time.Now()
+	s, wait := r.space, turnWait{since: time.Now()}
 	start, end := s.keys.Attachments(id)
 	for {
 		before, err := s.readLease(r.ctx, id)
@@ -221,7 +221,7 @@ func (r *reader) leaseWithKeys(id int64) (leaseState, error) {
 			}
 			r.release()
 		}
-		if err := s.awaitTurn(r.ctx, since); err != nil {
+		if err := s.awaitTurn(r.ctx, &wait); err != nil {
 			return leaseState{}, err
 		}
 	}

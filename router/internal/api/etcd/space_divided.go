@@ -16,23 +16,26 @@ const (
 	minTurnPause, maxTurnPause = 2 * time.Millisecond, 250 * time.Millisecond
 )
 
+// stalledAfter is the time without a step after which a waiting command is sent again.
+const stalledAfter = time.Second
+
 // stepsInFlight lets a leader begin the next step of divided writes while followers sync the last, and its response travels.
 // The leader's admission still decides when a step enters the log.
 const stepsInFlight = 4
 
 // send runs a command, in as many steps as it needs (E21). Its error is already etcd's, and includes a refusal in the outcome.
 func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error) {
-	var waitingSince time.Time
+	var wait turnWait
 	for {
 		out, err := s.sendOnce(ctx, c)
 		switch {
 		case out.Refusal == core.Unfinished:
 			noteProgress(ctx)
 		case out.Refusal == core.Busy:
-			if waitingSince.IsZero() {
-				waitingSince = time.Now()
+			if wait.since.IsZero() {
+				wait.since = time.Now()
 			}
-			if err := s.awaitTurn(ctx, waitingSince); err != nil {
+			if err := s.awaitTurn(ctx, &wait); err != nil {
 				return core.Outcome{}, toEtcd(err)
 			}
 		case err == nil && out.Pending && c.Kind != core.Nothing:
@@ -45,22 +48,32 @@ func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error)
 	}
 }
 
+// turnWait is the state of a call that waits for divided work.
+type turnWait struct {
+	since time.Time
+	// version is the latest that the call has seen of the progress.
+	version uint64
+}
+
 // awaitTurn reads the head in place of repeating the command, which may be large, and would go through the log. The progress
 // of the work that it waits for counts as the call's own.
-func (s *space) awaitTurn(ctx context.Context, since time.Time) error {
-	var version uint64
-	for pause(ctx, min(max(time.Since(since)/turnPausePart, minTurnPause), maxTurnPause)) {
+//
+// It also returns if the work has stalled. The cause may be a gate or a read-only shard, which only the command can find out.
+func (s *space) awaitTurn(ctx context.Context, w *turnWait) error {
+	advanced := time.Now()
+	for pause(ctx, min(max(time.Since(w.since)/turnPausePart, minTurnPause), maxTurnPause)) {
 		h, progress, err := s.fetch(ctx, s.keys.Progress())
 		if err != nil {
 			return err
 		}
-		if version != 0 && progress[0].Version != version {
+		if w.version != 0 && progress[0].Version != w.version {
+			advanced = time.Now()
 			noteProgress(ctx)
 		}
-		if !h.Divided {
+		w.version = progress[0].Version
+		if !h.Divided || time.Since(advanced) >= stalledAfter {
 			return nil
 		}
-		version = progress[0].Version
 	}
 	return ctx.Err()
 }
@@ -68,7 +81,7 @@ func (s *space) awaitTurn(ctx context.Context, since time.Time) error {
 // completeRevision takes the steps of a revision whose outcome is fixed. The shard takes the rest after a failure, so that
 // must not look like a refusal.
 //
-// All steps are the same command, so their order does not matter. It waits for all of them, because only one learns of damage.
+// All steps are the same command, so their order does not matter.
 func (s *space) completeRevision(ctx context.Context, revision int64) error {
 	type step struct {
 		out core.Outcome
@@ -100,6 +113,18 @@ func (s *space) completeRevision(ctx context.Context, revision int64) error {
 		return afterWrite(refusal, revision)
 	case !complete:
 		return rpctypes.ErrGRPCTimeout
+	}
+	return s.checkComplete(ctx, revision)
+}
+
+// checkComplete finds the damage that a step of the timer or of another router has met (E22).
+func (s *space) checkComplete(ctx context.Context, revision int64) error {
+	_, progress, err := s.fetch(ctx, s.keys.Progress())
+	if err != nil {
+		return rpctypes.ErrGRPCTimeout
+	}
+	if err := core.CheckComplete(progress[0].Value, revision); err != nil {
+		return afterWrite(err, revision)
 	}
 	return nil
 }

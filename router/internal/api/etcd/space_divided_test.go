@@ -2,12 +2,15 @@ package etcd
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	core "github.com/miruvor/miruvor/shard/etcd"
@@ -90,4 +93,69 @@ func TestALeaseListsNoPartOfADividedDeletion(t *testing.T) {
 		f.wantLease(1, "9 of 10 s, [z]")
 		f.check(<-deleted)
 	})
+}
+
+// stopDeletion begins a divided deletion, whose sender stops after the first of its writes. The result lets it finish.
+func stopDeletion(f *fixture) (finish func() error) {
+	for i := range 7 {
+		f.put(fmt.Sprint("k", i), "v")
+	}
+	resume, deleted := make(chan struct{}), make(chan error, 1)
+	f.shard.intercept(func(_ *kvpb.Request, apply func() *kvpb.Response) *kvpb.Response {
+		response := apply()
+		if out, _ := core.DecodeOutcome(response.GetGeneric().GetText()); out.Pending {
+			<-resume
+		}
+		return response
+	})
+	go func() {
+		_, err := f.kv.DeleteRange(f.ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+		deleted <- err
+	}()
+	synctest.Wait()
+	f.shard.intercept(nil)
+	return func() error {
+		close(resume)
+		return <-deleted
+	}
+}
+
+func TestASenderLearnsOfDamageThatTheTimerHasMet(t *testing.T) {
+	t.Cleanup(threshold.UseTiny())
+	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
+		finish := stopDeletion(f)
+		f.shard.store.Put(string(core.Prefix(keyspace.EtcdPrefix(DefaultNamespace)).Operations()), "damaged")
+		f.shard.advance(3 * time.Second)
+		if err := finish(); !strings.Contains(status.Convert(err).Message(), core.Damaged.Error()) {
+			t.Errorf("the deletion gets %v", err)
+		}
+	})
+}
+
+func TestAWriteBehindPausedWorkIsRefusedLikeAnyOther(t *testing.T) {
+	t.Cleanup(threshold.UseTiny())
+	readOnly := &kvpb.Mode{Kind: kvpb.ModeKind_MODE_KIND_READ_ONLY, Epoch: 1}
+	gate := &kvpb.Gate{Prefix: keyspace.Namespace{Name: DefaultNamespace}.Prefix(), Kind: kvpb.GateKind_GATE_KIND_CLOSED, Epoch: 1}
+	for name, pause := range map[string]*kvpb.Request{
+		"a read-only shard": {Call: &kvpb.Request_SetMode{SetMode: &kvpb.SetModeRequest{Mode: readOnly}}},
+		"a gate":            {Call: &kvpb.Request_SetGate{SetGate: &kvpb.SetGateRequest{Gate: gate}}},
+	} {
+		inBubble(t, Config{}, func(t *testing.T, f *fixture) {
+			finish, refused := stopDeletion(f), make(chan error)
+			go func() {
+				_, err := f.kv.Put(f.ctx, &pb.PutRequest{Key: []byte("z")})
+				refused <- err
+			}()
+			synctest.Wait()
+			began := time.Now()
+			_, err := f.shard.Do(f.ctx, pause)
+			f.check(err)
+			if err := <-refused; err == nil || time.Since(began) > 2*stalledAfter+busyPatience {
+				t.Errorf("with %s, the put gets %v after %v", name, err, time.Since(began))
+			}
+			if finish() == nil {
+				t.Errorf("with %s, the deletion succeeds", name)
+			}
+		})
+	}
 }
