@@ -1467,6 +1467,7 @@ class Request(google.protobuf.message.Message):
     TRACEPARENT_FIELD_NUMBER: builtins.int
     STANDBY_EPOCH_FIELD_NUMBER: builtins.int
     FREEZE_ID_FIELD_NUMBER: builtins.int
+    USER_SUM_FIELD_NUMBER: builtins.int
     id: builtins.int
     timeout_ms: builtins.int
     @property
@@ -1497,6 +1498,7 @@ class Request(google.protobuf.message.Message):
     traceparent: typing.Text
     standby_epoch: builtins.int
     freeze_id: builtins.int
+    user_sum: builtins.int
     def __init__(self,
         *,
         id: builtins.int = ...,
@@ -1517,9 +1519,10 @@ class Request(google.protobuf.message.Message):
         traceparent: typing.Text = ...,
         standby_epoch: builtins.int = ...,
         freeze_id: builtins.int = ...,
+        user_sum: builtins.int = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["append",b"append","batch_write",b"batch_write","call",b"call","delete",b"delete","expire",b"expire","get",b"get","increment",b"increment","increment_float",b"increment_float","put",b"put","session",b"session","set_mode",b"set_mode","set_range",b"set_range","txn",b"txn"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["append",b"append","batch_write",b"batch_write","call",b"call","delete",b"delete","expire",b"expire","freeze_id",b"freeze_id","get",b"get","id",b"id","increment",b"increment","increment_float",b"increment_float","longest_value",b"longest_value","put",b"put","session",b"session","set_mode",b"set_mode","set_range",b"set_range","standby_epoch",b"standby_epoch","timeout_ms",b"timeout_ms","traceparent",b"traceparent","txn",b"txn"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["append",b"append","batch_write",b"batch_write","call",b"call","delete",b"delete","expire",b"expire","freeze_id",b"freeze_id","get",b"get","id",b"id","increment",b"increment","increment_float",b"increment_float","longest_value",b"longest_value","put",b"put","session",b"session","set_mode",b"set_mode","set_range",b"set_range","standby_epoch",b"standby_epoch","timeout_ms",b"timeout_ms","traceparent",b"traceparent","txn",b"txn","user_sum",b"user_sum"]) -> None: ...
     def WhichOneof(self, oneof_group: typing_extensions.Literal["call",b"call"]) -> typing.Optional[typing_extensions.Literal["get","put","delete","increment","increment_float","append","set_range","expire","batch_write","txn","set_mode"]]: ...
 global___Request = Request
 
@@ -1529,6 +1532,7 @@ class Response(google.protobuf.message.Message):
     TOOK_US_FIELD_NUMBER: builtins.int
     WORK_FIELD_NUMBER: builtins.int
     CREATED_BYTES_FIELD_NUMBER: builtins.int
+    WAITED_FIELD_NUMBER: builtins.int
     ERROR_FIELD_NUMBER: builtins.int
     GET_FIELD_NUMBER: builtins.int
     PUT_FIELD_NUMBER: builtins.int
@@ -1546,6 +1550,8 @@ class Response(google.protobuf.message.Message):
     took_us: builtins.int
     work: builtins.int
     created_bytes: builtins.int
+    @property
+    def waited(self) -> global___Wait: ...
     @property
     def error(self) -> global___ErrorDetail: ...
     @property
@@ -1578,6 +1584,7 @@ class Response(google.protobuf.message.Message):
         took_us: builtins.int = ...,
         work: builtins.int = ...,
         created_bytes: builtins.int = ...,
+        waited: typing.Optional[global___Wait] = ...,
         error: typing.Optional[global___ErrorDetail] = ...,
         get: typing.Optional[global___GetResponse] = ...,
         put: typing.Optional[global___PutResponse] = ...,
@@ -1592,10 +1599,70 @@ class Response(google.protobuf.message.Message):
         pin_get: typing.Optional[global___GetResponse] = ...,
         set_mode: typing.Optional[global___Mode] = ...,
         ) -> None: ...
-    def HasField(self, field_name: typing_extensions.Literal["answer",b"answer","append",b"append","batch_write",b"batch_write","delete",b"delete","error",b"error","expire",b"expire","get",b"get","increment",b"increment","increment_float",b"increment_float","pin_get",b"pin_get","put",b"put","set_mode",b"set_mode","set_range",b"set_range","txn",b"txn"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["answer",b"answer","append",b"append","batch_write",b"batch_write","created_bytes",b"created_bytes","delete",b"delete","error",b"error","expire",b"expire","get",b"get","id",b"id","increment",b"increment","increment_float",b"increment_float","pin_get",b"pin_get","put",b"put","set_mode",b"set_mode","set_range",b"set_range","took_us",b"took_us","txn",b"txn","work",b"work"]) -> None: ...
+    def HasField(self, field_name: typing_extensions.Literal["answer",b"answer","append",b"append","batch_write",b"batch_write","delete",b"delete","error",b"error","expire",b"expire","get",b"get","increment",b"increment","increment_float",b"increment_float","pin_get",b"pin_get","put",b"put","set_mode",b"set_mode","set_range",b"set_range","txn",b"txn","waited",b"waited"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["answer",b"answer","append",b"append","batch_write",b"batch_write","created_bytes",b"created_bytes","delete",b"delete","error",b"error","expire",b"expire","get",b"get","id",b"id","increment",b"increment","increment_float",b"increment_float","pin_get",b"pin_get","put",b"put","set_mode",b"set_mode","set_range",b"set_range","took_us",b"took_us","txn",b"txn","waited",b"waited","work",b"work"]) -> None: ...
     def WhichOneof(self, oneof_group: typing_extensions.Literal["answer",b"answer"]) -> typing.Optional[typing_extensions.Literal["error","get","put","delete","increment","increment_float","append","set_range","expire","batch_write","txn","pin_get","set_mode"]]: ...
 global___Response = Response
+
+class Wait(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    class _Cause:
+        ValueType = typing.NewType('ValueType', builtins.int)
+        V: typing_extensions.TypeAlias = ValueType
+    class _CauseEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[Wait._Cause.ValueType], builtins.type):
+        DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+        CAUSE_UNSPECIFIED: Wait._Cause.ValueType  # 0
+        CAUSE_OTHER_WORK: Wait._Cause.ValueType  # 1
+        CAUSE_OWN_WORK: Wait._Cause.ValueType  # 2
+        CAUSE_LOCK: Wait._Cause.ValueType  # 3
+        CAUSE_FREEZE: Wait._Cause.ValueType  # 4
+        CAUSE_CLAIM: Wait._Cause.ValueType  # 5
+        CAUSE_CONFLICT: Wait._Cause.ValueType  # 6
+        CAUSE_FREEZE_SHARE: Wait._Cause.ValueType  # 7
+        CAUSE_QUOTA: Wait._Cause.ValueType  # 8
+        CAUSE_LEADER: Wait._Cause.ValueType  # 9
+        CAUSE_STORE: Wait._Cause.ValueType  # 10
+    class Cause(_Cause, metaclass=_CauseEnumTypeWrapper):
+        pass
+
+    CAUSE_UNSPECIFIED: Wait.Cause.ValueType  # 0
+    CAUSE_OTHER_WORK: Wait.Cause.ValueType  # 1
+    CAUSE_OWN_WORK: Wait.Cause.ValueType  # 2
+    CAUSE_LOCK: Wait.Cause.ValueType  # 3
+    CAUSE_FREEZE: Wait.Cause.ValueType  # 4
+    CAUSE_CLAIM: Wait.Cause.ValueType  # 5
+    CAUSE_CONFLICT: Wait.Cause.ValueType  # 6
+    CAUSE_FREEZE_SHARE: Wait.Cause.ValueType  # 7
+    CAUSE_QUOTA: Wait.Cause.ValueType  # 8
+    CAUSE_LEADER: Wait.Cause.ValueType  # 9
+    CAUSE_STORE: Wait.Cause.ValueType  # 10
+
+    CAUSE_FIELD_NUMBER: builtins.int
+    MICROS_FIELD_NUMBER: builtins.int
+    KEY_FIELD_NUMBER: builtins.int
+    NAMESPACE_SUM_FIELD_NUMBER: builtins.int
+    USER_SUM_FIELD_NUMBER: builtins.int
+    SHARD_FIELD_NUMBER: builtins.int
+    STORE_FIELD_NUMBER: builtins.int
+    cause: global___Wait.Cause.ValueType
+    micros: builtins.int
+    key: builtins.bytes
+    namespace_sum: builtins.int
+    user_sum: builtins.int
+    shard: builtins.int
+    store: builtins.int
+    def __init__(self,
+        *,
+        cause: global___Wait.Cause.ValueType = ...,
+        micros: builtins.int = ...,
+        key: builtins.bytes = ...,
+        namespace_sum: builtins.int = ...,
+        user_sum: builtins.int = ...,
+        shard: builtins.int = ...,
+        store: builtins.int = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["cause",b"cause","key",b"key","micros",b"micros","namespace_sum",b"namespace_sum","shard",b"shard","store",b"store","user_sum",b"user_sum"]) -> None: ...
+global___Wait = Wait
 
 class Requests(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
@@ -1634,6 +1701,7 @@ class ErrorDetail(google.protobuf.message.Message):
     WRONG_TYPE_FIELD_NUMBER: builtins.int
     RESULT_NOT_KEPT_FIELD_NUMBER: builtins.int
     LIMIT_FIELD_NUMBER: builtins.int
+    FREEZE_ID_FIELD_NUMBER: builtins.int
     kind: global___Kind.ValueType
     reason: global___Reason.ValueType
     message: typing.Text
@@ -1645,6 +1713,7 @@ class ErrorDetail(google.protobuf.message.Message):
     wrong_type: builtins.bool
     result_not_kept: builtins.bool
     limit: typing.Text
+    freeze_id: builtins.int
     def __init__(self,
         *,
         kind: global___Kind.ValueType = ...,
@@ -1658,8 +1727,9 @@ class ErrorDetail(google.protobuf.message.Message):
         wrong_type: builtins.bool = ...,
         result_not_kept: builtins.bool = ...,
         limit: typing.Text = ...,
+        freeze_id: builtins.int = ...,
         ) -> None: ...
-    def ClearField(self, field_name: typing_extensions.Literal["kind",b"kind","limit",b"limit","message",b"message","now_ms",b"now_ms","reason",b"reason","result_not_kept",b"result_not_kept","retry_after_ms",b"retry_after_ms","shard",b"shard","store",b"store","term",b"term","wrong_type",b"wrong_type"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["freeze_id",b"freeze_id","kind",b"kind","limit",b"limit","message",b"message","now_ms",b"now_ms","reason",b"reason","result_not_kept",b"result_not_kept","retry_after_ms",b"retry_after_ms","shard",b"shard","store",b"store","term",b"term","wrong_type",b"wrong_type"]) -> None: ...
 global___ErrorDetail = ErrorDetail
 
 class ErrorTrailer(google.protobuf.message.Message):
