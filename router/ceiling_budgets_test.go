@@ -56,6 +56,7 @@ var exemptBudgets = map[string]string{
 	"router.runner.Held":     "joins the account that its protocol names",
 	"dispatch.requests":      "counts requests, for which their listeners are charged",
 	"dispatch.renewals":      "counts renewals, for which their listeners are charged",
+	"dispatch.reserve":       "counts the requests of quiet tenants, for which their listeners are charged",
 	"dispatch.waiting":       "is a part of dispatch.requests",
 	"rpc.unary":              "is a part of dispatch.requests",
 	"rpc.waiting":            "is a part of dispatch.requests",

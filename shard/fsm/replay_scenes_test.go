@@ -35,6 +35,12 @@ func (r *recorder) playScenes() {
 	if r.level >= level.Leases {
 		r.playLeases()
 	}
+	if r.level >= level.FreezeScopes {
+		r.playScopedFreeze()
+	}
+	if r.level >= level.DividedEtcds {
+		r.playDividedDeletion()
+	}
 	r.playWrongClocks()
 	r.playUpkeep()
 	if r.level >= level.Flushes {
@@ -53,6 +59,9 @@ func (r *recorder) playScenes() {
 	r.playStandby()
 	if r.level >= past.Bitmaps {
 		r.playLongStrings()
+	}
+	if r.level >= level.StringDrafts {
+		r.playStringDraft()
 	}
 	if r.level >= past.Large-1 && r.level <= past.Pruning {
 		r.playLargeRemoval()

@@ -77,8 +77,9 @@ func TestComparedValuesCountTowardsTheCost(t *testing.T) {
 	puts := h.do(command.Command{Kind: command.Put, Key: []byte("k"), Value: make([]byte, size)})
 	h.commit()
 	unchanged := command.Condition{Guard: command.IfVersion, Version: puts[0].Outcome.Version}
+	// work.Op counts less for the first part of a command's work.
 	for _, c := range []command.Command{{Kind: command.Compare, Key: []byte("k"), Condition: unchanged}, rangeOf("k", "l", puts...), countOf("k", "l", 1)} {
-		if p := h.do(largeTxnOf(c))[0]; p.Outcome.Else || p.Cost.Work < size/copyDiscount || p.Cost.Work > 2*size/copyDiscount {
+		if p := h.do(largeTxnOf(c))[0]; p.Outcome.Else || p.Cost.Work < size/copyDiscount*3/4 || p.Cost.Work > 2*size/copyDiscount {
 			t.Errorf("kind %d: %+v costs %d", c.Kind, p.Outcome, p.Cost.Work)
 		}
 	}

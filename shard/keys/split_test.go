@@ -22,6 +22,7 @@ func TestASplitKnowsEveryPrefix(t *testing.T) {
 	}
 	// Package fsm decides on these.
 	whole := map[string][]byte{"Counts": CountCursor, "Meta": State, "Session": AppendSession(nil, 7), "History": {byte(History), 7}}
+	whole["Undo"] = []byte{byte(Undo), 0, 0, 0, 7} // Only the store reads it, to undo an unfinished commit of this replica.
 	for name, key := range hashed {
 		if hash, ok := HashOf(key); !ok || hash != partition.Of(user) {
 			t.Errorf("%s: hash %x, %v; want that of the user key", name, hash, ok)

@@ -48,12 +48,15 @@ type study struct {
 
 const (
 	shards = 4
+	memory = "--memory=2GiB"
 	// The greedy tenant uses only the first router.
 	greedyRouter, otherRouter = 0, 1
 )
 
 func (s *study) run(ctx context.Context) (_ *result.Study, err error) {
-	if s.running, err = s.StartDaemons(ctx, cluster.Layout{Stores: 3, Routers: 2, Shards: shards, Etcd: true, HTTP: true}); err != nil {
+	// With less memory, a daemon refuses the longest strings.
+	layout := cluster.Layout{Stores: 3, Routers: 2, Shards: shards, Etcd: true, HTTP: true, StoreFlags: []string{memory}, RouterFlags: []string{memory}}
+	if s.running, err = s.StartDaemons(ctx, layout); err != nil {
 		return nil, err
 	}
 	if err := s.addTenants(ctx); err != nil {
