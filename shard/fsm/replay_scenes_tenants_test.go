@@ -44,7 +44,7 @@ func (r *recorder) playStringDraft() {
 	long := put("drafted string", filler(command.MaxValue+1))
 	before, after := long.AroundValue()
 	pieces := []command.Piece{{Data: append(command.BeginPieced(true), before...)}}
-	for data := range slices.Chunk(long.Value, 1<<20) {
+	for data := range slices.Chunk(long.Value, command.MaxEntryBytes/2) {
 		pieces = append(pieces, command.Piece{OfString: true, Data: data})
 	}
 	id := r.nextID()
