@@ -13,7 +13,7 @@ func (a *workerAdmission) measureBacklog(h *replicaHandle, run *shard.Apply) {
 	for _, bound := range run.Bound {
 		for _, p := range bound.Proposals {
 			cost, since := p.Cost.Work, *applied
-			if r, ok := p.Owner.(*Request); ok && r.isAdmitted() {
+			if r, ok := p.Owner.(*Request); ok && r.isAdmitted() && r.wait == nil { // A wait for a lock is not in the log.
 				cost, since = r.appliedWork(), r.ticket.appliedBefore
 			}
 			*applied += cost

@@ -82,6 +82,15 @@ func (x *stepsRig) run(c etcd.Command) etcd.Outcome {
 	return out
 }
 
+// backlog returns the bytes of steps that the leader has applied, and a majority has not.
+func (x *stepsRig) backlog() int64 {
+	var applied int64
+	for _, e := range x.followers {
+		applied = max(applied, e.bytes.Load())
+	}
+	return x.own.bytes.Load() - applied
+}
+
 func (x *stepsRig) readQuietly() *kvpb.Response { return x.call(x.at, 1, getCall(quietPrefix)) }
 
 func TestAnExpiryIsNoFasterThanAMajority(t *testing.T) {
@@ -100,11 +109,7 @@ func TestAnExpiryIsNoFasterThanAMajority(t *testing.T) {
 			var backlog int64
 			for range 3000 {
 				<-time.After(10 * time.Millisecond)
-				var applied int64
-				for _, e := range x.followers {
-					applied = max(applied, e.bytes.Load())
-				}
-				backlog = max(backlog, x.own.bytes.Load()-applied)
+				backlog = max(backlog, x.backlog())
 			}
 			if all := x.own.bytes.Load(); all == 0 || backlog > all/8 || x.run(etcd.Command{Kind: etcd.Nothing}).Pending {
 				t.Errorf("the expiry has written %d bytes, and the majority was %d behind", all, backlog)
@@ -128,6 +133,34 @@ func TestAUserDoesNotRestBetweenTheStepsOfDividedWork(t *testing.T) {
 		}
 		if waited := x.counted("paced_writes_total") - before; waited > 0 || steps < 10 {
 			t.Errorf("%v of %d steps have waited", waited, steps)
+		}
+	})
+}
+
+func TestAFlushIsNoFasterThanAMajority(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newStepsRig(t)
+		for _, e := range x.followers {
+			e.nsPerByte.Store(2000)
+		}
+		x.readQuietly()
+		all, attempt := keyspace.WithPrefix(keyspace.EtcdPrefix("files")), attemptAt(1, uint64(time.Now().UnixMilli()))
+		flush := prepareCall(attempt, &kvpb.TxnRequest{Compare: []*kvpb.Compare{{Range: &kvpb.RangeCondition{Start: all.Start, End: all.End}}}})
+		flush.GetTxnPrepare().Flush = true
+		if d := x.ask(1, flush).GetError(); d != nil {
+			t.Fatal(d)
+		}
+		finished := make(chan *kvpb.Response)
+		go func() { finished <- x.ask(1, finishCall(attempt, true)) }()
+		for backlog := int64(0); ; backlog = max(backlog, x.backlog()) {
+			select {
+			case <-time.After(10 * time.Millisecond):
+			case response := <-finished:
+				if all := x.own.bytes.Load(); response.GetError() != nil || all == 0 || backlog > all/8 {
+					t.Errorf("the flush has written %d bytes, and the majority was %d behind: %v", all, backlog, response)
+				}
+				return
+			}
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 
 // heldStep is a step of upkeep that the leader has applied, and a majority has not.
 //
-// Expiry, trimming, reclaiming and eviction each take one step at a time, and begin the next when they learn that the last
+// Expiry, trimming, reclaiming, eviction and flushes each take one step at a time, and begin the next when they learn that the last
 // has ended. So holding back that event paces them all (R52a).
 type heldStep struct {
 	index uint64
