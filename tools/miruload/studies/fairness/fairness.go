@@ -4,6 +4,7 @@ package fairness
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -72,27 +73,35 @@ func (s *study) run(ctx context.Context) (_ *result.Study, err error) {
 		s.Window, quietPerSecond, report.Count(float64(s.size.keys)))}}, err
 }
 
-func (s *study) measureAll(ctx context.Context) error {
+// chosen returns the protocol's behaviours that --only selects.
+func (s *study) chosen(p protocol) []behaviour {
+	return slices.DeleteFunc(p.behaviours(s.size), func(b behaviour) bool { return !strings.Contains(p.name+": "+b.name, s.match) })
+}
+
+func (s *study) measureAll(ctx context.Context) (err error) {
+	// These come first, because the stores go on compacting after a greedy tenant has stopped.
+	undisturbed := map[string]*outcome{}
+	for _, p := range protocols {
+		if len(s.chosen(p)) == 0 {
+			continue
+		}
+		if undisturbed[p.name], err = s.measure(ctx, p, behaviour{}); err != nil {
+			return err
+		}
+		s.addRow(p.name+": none", undisturbed[p.name], undisturbed[p.name])
+	}
+	if len(undisturbed) == 0 {
+		return fmt.Errorf("no case has %q in its name: try a protocol such as etcd, or a word such as deletion", s.match)
+	}
 	var failures []string
 	for _, p := range protocols {
-		var undisturbed *outcome
-		for _, b := range p.behaviours(s.size) {
+		for _, b := range s.chosen(p) {
 			name := p.name + ": " + b.name
-			if !strings.Contains(name, s.match) {
-				continue
-			}
-			if undisturbed == nil {
-				var err error
-				if undisturbed, err = s.measure(ctx, p, behaviour{name: "none"}); err != nil {
-					return err
-				}
-				s.addRow(p.name+": none", undisturbed, undisturbed)
-			}
 			o, err := s.measure(ctx, p, b)
 			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
-			s.addRow(name, o, undisturbed)
+			s.addRow(name, o, undisturbed[p.name])
 			if err := o.quietError(); err != nil {
 				failures = append(failures, fmt.Sprintf("%s: %v", name, err))
 			}
@@ -101,10 +110,7 @@ func (s *study) measureAll(ctx context.Context) error {
 			}
 		}
 	}
-	switch {
-	case len(s.table.Rows) == 0:
-		return fmt.Errorf("no case has %q in its name: try a protocol such as etcd, or a word such as deletion", s.match)
-	case len(failures) > 0:
+	if len(failures) > 0 {
 		return runner.CheckError{Err: fmt.Errorf("quiet tenants were disturbed:\n%s", strings.Join(failures, "\n"))}
 	}
 	return nil
