@@ -199,7 +199,8 @@ func TestABurstOfUnknownCostEntersOneAtATimeAndIsBlamed(t *testing.T) {
 		x.eventually("a quiet write has met a listing", func() bool {
 			before := done.Load()
 			waited = x.call(x.at, 1, putCall(quietPrefix, "v")).GetWaited()
-			if ahead := done.Load() - before; ahead > 1 {
+			// One more may have been answered already, and not yet counted.
+			if ahead := done.Load() - before; ahead > 2 {
 				t.Fatalf("%d listings have ended during a quiet write", ahead)
 			}
 			return waited != nil

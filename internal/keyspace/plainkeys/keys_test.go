@@ -86,6 +86,9 @@ func TestEveryKeyOfARequestAndAResponseIsTranslated(t *testing.T) {
 		}
 	}
 	for _, p := range keyPaths(response.ProtoReflect().Descriptor()) {
+		if p.String() == "waited.key" {
+			continue // The dispatcher takes it out of every response.
+		}
 		got := withKey(response, p, prefix+"k")
 		shop.RemoveFromResponse(got)
 		if !proto.Equal(got, withKey(response, p, "k")) {
