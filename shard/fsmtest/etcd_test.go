@@ -153,7 +153,11 @@ func TestALeaseEndsAlthoughItsKeysAreMoreWorkThanABatchMayDo(t *testing.T) {
 		c.Txn.Then = append(c.Txn.Then, etcdPut(fmt.Sprint(i), 7).Txn.Then...)
 	}
 	s.run(c)
-	if s.pass(2000); s.hasLease(7) {
+	s.pass(2000)
+	for range 300 { // Timers finish the puts, and then delete the keys, both in steps (E21).
+		s.pass(20)
+	}
+	if s.hasLease(7) {
 		t.Error("the lease has outlived its TTL")
 	}
 }
