@@ -122,7 +122,7 @@ func (h *history) addLeaseRead(order precedence, c *call, a access) error {
 
 func (w *world) countFreeze(r *kvpb.Request, response *kvpb.Response) {
 	switch d := response.GetError(); {
-	case d != nil && d.Message == write.FrozenError(ident.ShardID(d.Shard)).Message:
+	case d != nil && d.Message == write.FrozenError(d.FreezeId, ident.ShardID(d.Shard)).Message:
 		w.count("waited for a freeze")
 	case r.FreezeId == 0:
 	case response.GetTxnPrepare().GetThenBranch() != nil:

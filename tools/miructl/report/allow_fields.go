@@ -52,7 +52,7 @@ var allowedFields = byField(map[rule]string{
 	omit: `ClusterStatusResponse.findings RouterReport.peer_id RouterState.instance RouterState.keyspaces_blocked_by
 		RouterState.limit_refusals RouterState.namespaces RouterState.traffic Timeouts.refusal
 		DurabilityReport.ignored_log_dir KeptCopy.name KeptCopy.directory BootMark.nonce CopySummary.sum TxnReport.oldest_home
-		Scheduler.about Setting.about BackupProcess.key_ids DaemonSettings.values`,
+		Scheduler.about Setting.about BackupProcess.key_ids DaemonSettings.values NamespaceWork.name TxnReport.key FreezeReport.namespace FreezeReport.user`,
 })
 
 func byField(lists map[rule]string) map[string]rule {
