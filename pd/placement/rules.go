@@ -134,7 +134,7 @@ func (r Rules) Validate() error {
 	check(r.DownAfter > r.DisconnectedAfter, "store.down-after (%v) must be longer than store.disconnected-after (%v)", r.DownAfter, r.DisconnectedAfter)
 	check(r.DeadAfter >= time.Second, "replica.dead-after %v: at least 1s, else a restart counts as a loss", r.DeadAfter)
 	check(r.HotShare >= 1.05, "hot share %v: at least 1.05, stores are never quite even", r.HotShare)
-	check(r.HotFloor >= 1, "hot floor %v: at least 1 request per second", r.HotFloor)
+	check(r.HotFloor >= 1, "hot floor %v: at least 1 request unit per second", r.HotFloor)
 	check(r.VerifyInterval >= time.Second, "verify.interval %v: at least 1s; `miructl cluster verify` begins at once", r.VerifyInterval)
 	check(r.RaiseAfter >= time.Second, "level.raise-after %v: at least 1s; `miructl cluster level raise` skips the wait", r.RaiseAfter)
 	for _, size := range []uint64{r.SplitBytes, r.SplitSpreadBytes} {

@@ -17,6 +17,7 @@ func TestEndToEndHealthNamesRefusalsThatWaitForTheRaise(t *testing.T) {
 	c.startStored("1528fa3-disk")
 	c.forgetStoredRouters()
 	expectText(t, c.ctl("config", "set", "level.raise-after", "off"), "is now off")
+	c.ctl("scheduler", "pause", "hot") // The listings make a store hot, and an election would refuse a flush for another reason.
 
 	conn := redistest.Dial(t, c.router.redis)
 	expectText(t, conn.Do("select", "9"), "+OK")
