@@ -104,7 +104,9 @@ func (x *listingRig) speedUp() {
 	}
 }
 
-func (x *listingRig) listing() *kvpb.Request { return comparison(x.listed, puts("__ns:files__:1:index").ThenOps...) }
+func (x *listingRig) listing() *kvpb.Request {
+	return comparison(x.listed, puts("__ns:files__:1:index").ThenOps...)
+}
 
 func comparison(r *kvpb.RangeCondition, then ...*kvpb.TxnOp) *kvpb.Request {
 	txn := &kvpb.TxnRequest{Compare: []*kvpb.Compare{{Range: r}}, ThenOps: then}

@@ -140,7 +140,7 @@ func (r Rules) Validate() error {
 	for _, size := range []uint64{r.SplitBytes, r.SplitSpreadBytes} {
 		check(size >= 64<<10, "size %d: at least 64KiB; give a unit, such as 8GiB", size)
 	}
-	check(r.SplitSpreadRate >= 1, "split.spread-rate %v: at least 1 request per second", r.SplitSpreadRate)
+	check(r.SplitSpreadRate >= 1, "split.spread-rate %v: at least 1 request unit per second", r.SplitSpreadRate)
 	check(r.SplitMaxReplicas >= 2 && r.SplitMaxReplicas <= 4096, "split.max-replicas %d: choose 2 to 4096", r.SplitMaxReplicas)
 	check(r.SplitWindow >= time.Second && r.SplitWindow <= 24*time.Hour, "split.window %v: choose 1s to 24h", r.SplitWindow)
 	return errors.Join(errs...)

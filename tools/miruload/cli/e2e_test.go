@@ -116,7 +116,7 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		"transactions": {[]string{
 			"transactions", "--etcd=", "--callers=4", "--hot-callers=4", "--scan-keys=200", "--rounds=1", "--window=50ms",
 		}, "MGET beside writes"},
-		"scripts":  {[]string{"scripts", "--callers=2", "--duration=20ms"}, "MULTI of two writes"},
+		"scripts": {[]string{"scripts", "--callers=2", "--duration=20ms"}, "MULTI of two writes"},
 		// The backlog is counted work, so its bound holds on any machine.
 		"fairness": {[]string{"fairness", "--elements=20000", "--clients=64", "--duration=200ms", "--max-backlog=8192"}, "etcd: watches"},
 		"collections": {[]string{

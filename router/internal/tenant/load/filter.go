@@ -79,7 +79,11 @@ func (f filter) matchesAddr(addr string) bool {
 func (f filter) describe() string {
 	var fields []string
 	for _, field := range [][2]string{
-		{"router", f.GetRouter()}, {"protocol", f.GetProtocol()}, {"addr", f.GetAddr()}, {"user", f.GetUser()}, {"name", f.GetName()},
+		{"router", f.GetRouter()},
+		{"protocol", f.GetProtocol()},
+		{"addr", f.GetAddr()},
+		{"user", f.GetUser()},
+		{"name", f.GetName()},
 		{"etcd", f.GetKey().GetEtcd()},
 	} {
 		if name, value := field[0], field[1]; value != "" {
