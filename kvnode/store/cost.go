@@ -8,17 +8,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// cost returns all the work that the request has caused so far, which is at least [work.Request]. The response may be nil.
+// extraWork returns the work that the request has caused so far, beyond that of a small one. The response may be nil.
 //
 // A write gets its count from the state machine. A read counts as it runs, so one that starts over pays for each attempt.
-func (r *Request) cost(response *kvpb.Response) work.Units {
-	return work.Units(r.requests())*work.Request + r.extraWork(response)
-}
-
-// requests is the number of small requests that the call stands for. A router may send many gets as one Fetch.
-func (r *Request) requests() int { return max(1, len(r.Call.GetFetch().GetKeys())) }
-
-// extraWork is the part of the cost that the number of requests does not show.
 func (r *Request) extraWork(response *kvpb.Response) work.Units {
 	extra := r.work + work.Bytes(int(max(0, r.bytes-r.partBytes-requestOverhead))+response.SizeVT())
 	if r.proposal != nil {

@@ -219,7 +219,8 @@ func TestAFreezeHoldsBackOnlyItsRanges(t *testing.T) {
 			t.Errorf("%v gets %v", call, p.Response)
 		}
 	}
-	if x.must(scopedFreezeCall(otherFreeze, "bob", "report/1")).GetSetFreeze().InForce || !x.must(scopedFreezeCall(otherFreeze, "bob", "billing/")).GetSetFreeze().InForce {
+	if x.must(scopedFreezeCall(otherFreeze, "bob", "report/1")).GetSetFreeze().InForce ||
+		!x.must(scopedFreezeCall(otherFreeze, "bob", "billing/")).GetSetFreeze().InForce {
 		t.Error("only freezes that overlap should exclude each other")
 	}
 	if !x.must(frozen(asTxn(ifUnchanged("report/1", version, puts("result"))))).GetTxn().Succeeded {
@@ -243,7 +244,9 @@ func TestAFreezeBringsBackNoKeyOutsideItsRanges(t *testing.T) {
 // Each freeze has an ID of its own, as if it came from another router.
 func TestFreezesWithoutAPauseHoldBackOthersOnlyForTheirShare(t *testing.T) {
 	const steps, step = 240, 500 * time.Millisecond
-	for name, c := range map[string]struct{ waits, claims bool }{"a request waits": {waits: true}, "writers wait in routers": {claims: true}, "nothing waits": {}} {
+	for name, c := range map[string]struct{ waits, claims bool }{
+		"a request waits": {waits: true}, "writers wait in routers": {claims: true}, "nothing waits": {},
+	} {
 		t.Run(name, func(t *testing.T) {
 			x, id, frozenSteps, reported := newRigAt(t, level.FreezeScopes, 1), uint64(0), 0, false
 			for n := range uint64(steps) {

@@ -33,8 +33,9 @@ func (w *Wait) Text(key string) string {
 		return fmt.Sprint("a leader of shard ", w.Shard)
 	case kvpb.Wait_CAUSE_STORE:
 		return fmt.Sprint("store ", w.Store)
+	default:
+		return "an unknown cause"
 	}
-	return "an unknown cause"
 }
 
 func (w *Wait) tenant(unnamed string) string {

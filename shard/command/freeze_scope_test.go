@@ -39,7 +39,9 @@ func TestOnlyAWholeScopeWithAscendingRangesIsStored(t *testing.T) {
 	if parsed, err := ParseFreezes([]byte(list)); err != nil || parsed.ByID(1) != good || parsed.Len() != 2 {
 		t.Errorf("got %q, %v", parsed, err)
 	}
-	for _, bad := range []FreezeScope{scopeOf(), scopeOf("b", "a"), scopeOf("a", "c", "b", "d"), scopeOf("a", "", "b", "c"), good.Scope + "x", good.Scope[:len(good.Scope)-1]} {
+	for _, bad := range []FreezeScope{
+		scopeOf(), scopeOf("b", "a"), scopeOf("a", "c", "b", "d"), scopeOf("a", "", "b", "c"), good.Scope + "x", good.Scope[:len(good.Scope)-1],
+	} {
 		c := Command{Kind: SetFreeze, Key: []byte("k"), Number: int64(BeginScopedFreeze), FreezeID: 1, Value: []byte(bad)}
 		if _, err := ParseFreezes([]byte(Freezes("").With(Freeze{ID: 1, Scope: bad}))); err == nil || c.Validate() == nil {
 			t.Errorf("%q passes", bad)

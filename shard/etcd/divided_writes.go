@@ -61,7 +61,7 @@ func (m *machine) resumeWrites(p *progress) error {
 func (m *machine) write(p *progress, ops []Op) (err error) {
 	m.work = 0
 	m.beginStep()
-	done := false
+	var done bool
 	if p.Lease != 0 {
 		done, err = m.writeRevocation(p)
 	} else {

@@ -236,7 +236,8 @@ func (v topView) show(out io.Writer) {
 		return s.after(s.ID, fmt.Sprintf("store %d", s.Leader))
 	}))
 	section(table.Row{"key", "shard", "work/s", "reads/s", "writes/s", "bytes/s", "users", "busiest connection"}, viewEach(v.Keys, keyLoadView.row))
-	section(table.Row{"namespace", "work/s", "reads/s", "writes/s", "bytes/s"}, viewEach(v.Namespaces, func(n namespaceLoadView) table.Row { return n.after(n.Name) }))
+	section(table.Row{"namespace", "work/s", "reads/s", "writes/s", "bytes/s"},
+		viewEach(v.Namespaces, func(n namespaceLoadView) table.Row { return n.after(n.Name) }))
 	var users []table.Row
 	for _, u := range v.Users {
 		users = append(users, u.row())
@@ -248,9 +249,10 @@ func (v topView) show(out io.Writer) {
 		users = append(users, v.Cluster.row())
 	}
 	section(table.Row{"user", "work/s", "reads/s", "writes/s", "bytes/s", "quota used"}, users)
-	section(table.Row{"connection", "protocol", "user", "work/s", "reads/s", "writes/s", "bytes/s", "router"}, viewEach(v.Clients, func(c clientLoadView) table.Row {
+	clients := viewEach(v.Clients, func(c clientLoadView) table.Row {
 		return append(c.after(c.text(), c.Protocol, loginText(c.User, c.TokenName)), c.Router)
-	}))
+	})
+	section(table.Row{"connection", "protocol", "user", "work/s", "reads/s", "writes/s", "bytes/s", "router"}, clients)
 	section(table.Row{"slow at (UTC)", "call", "key", "user", "shard", "outcome", "took", "in router", "on wire", "in store", "attempts", "waited longest for"},
 		viewEach(v.Slow, slowRequestView.row))
 	if separator == "" {

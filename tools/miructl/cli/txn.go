@@ -71,5 +71,7 @@ func transactionsRow(s adminview.ShardTransactions) table.Row {
 		}
 		oldest, home = age.String(), fmt.Sprint("shard ", s.DecidedBy)
 	}
-	return table.Row{s.Shard, fmt.Sprint("store ", s.LeaderStore), s.Open, oldest, home, s.Waiting, fineRate(s.Conflicts), fineRate(s.LockWaits), cmp.Or(s.Key, "-")}
+	return table.Row{
+		s.Shard, fmt.Sprint("store ", s.LeaderStore), s.Open, oldest, home, s.Waiting, fineRate(s.Conflicts), fineRate(s.LockWaits), cmp.Or(s.Key, "-"),
+	}
 }

@@ -17,8 +17,8 @@ import (
 
 // allowedLabels are the metric labels whose values are safe to include in the report, because they never come from
 // users. The value of any other label, such as the name of a namespace, is replaced with a numbered placeholder.
-var allowedLabels = strings.Fields(`budget by call cause code command commit direction from kind limit loss of outcome policy purpose reason relayed result route
-	shards stage state status step verdict version which worker`)
+var allowedLabels = strings.Fields(`budget by call cause code command commit direction from kind limit loss of outcome policy purpose reason relayed result
+	route shards stage state status step verdict version which worker`)
 
 var plainLabel = regexp.MustCompile(`^[\w./{}+ -]{0,64}$`)
 

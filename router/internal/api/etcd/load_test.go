@@ -74,7 +74,8 @@ func TestTopShowsTheCallsAndKeysOfClients(t *testing.T) {
 			t.Errorf("the keys are %q, want %q", keys, want)
 		}
 		want = []string{
-			"DeleteRange(/old/) ok", "LeaseGrant() ok", "Put(/put) ok", "Put(/refused) notfound", "Range(/) ok", "RangeStream(/) ok", "Txn(/put) ok", "Watch(/watched) ok",
+			"DeleteRange(/old/) ok", "LeaseGrant() ok", "Put(/put) ok", "Put(/refused) notfound", "Range(/) ok", "RangeStream(/) ok",
+			"Txn(/put) ok", "Watch(/watched) ok",
 		}
 		if !slices.Equal(calls, want) {
 			t.Errorf("the slow calls are %q, want %q", calls, want)

@@ -155,7 +155,7 @@ func TestAJobWaitsForItsShareWithoutAClaim(t *testing.T) {
 			if r.HasClaims() {
 				t.Error("the job has kept its claim")
 			}
-			if err := <-done; (err == nil) != commits || !(commits || hadNoEffect(err)) || j.Waits.Longest().GetCause() != kvpb.Wait_CAUSE_FREEZE_SHARE {
+			if err := <-done; (err == nil) != commits || (!commits && !hadNoEffect(err)) || j.Waits.Longest().GetCause() != kvpb.Wait_CAUSE_FREEZE_SHARE {
 				t.Errorf("after %d refusals it has waited for %v: %v", refusals, j.Waits.Longest(), err)
 			}
 		})

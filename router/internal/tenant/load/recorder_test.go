@@ -87,7 +87,7 @@ func TestAHotKeyIsFoundAmongManyOthersAtABoundedCost(t *testing.T) {
 		}
 	}
 	if got := s.recent(s.now, true).logins[access.Login{User: "default"}].reads; !near(got, perSecond*seconds, 0.1) {
-		t.Errorf("%d reads", got)
+		t.Errorf("%v reads", got)
 	}
 	if s.samples > (seconds+6)*samplesPerTick {
 		t.Errorf("%d samples", s.samples)
@@ -137,7 +137,8 @@ func TestARareHeavyRequestIsAlwaysCountedOnce(t *testing.T) {
 		}
 		s.pass(1)
 	}
-	if k := s.hotKeys()[0]; string(k.Key.Prefix) != "logs/" || !k.Key.IsPrefix || k.Shard != 0 || k.Traffic.RequestUnits() != 4000/8 || k.Traffic.ReadsPerSecond != 1./8 {
+	if k := s.hotKeys()[0]; string(k.Key.Prefix) != "logs/" || !k.Key.IsPrefix || k.Shard != 0 ||
+		k.Traffic.RequestUnits() != 4000/8 || k.Traffic.ReadsPerSecond != 1./8 {
 		t.Errorf("the hottest is %v", k)
 	}
 }
