@@ -93,8 +93,8 @@ func newMetrics(r prometheus.Registerer, quiesced, skew func() float64) *metrics
 		runs:            counter("apply_runs_total", "Runs of committed entries applied. Divide by apply_batches_total for runs per batch."),
 		appliedBytes:    counter("apply_bytes_total", "Bytes of the entries applied."),
 
-		responseSyncs:   counter("response_syncs_total", "Syncs that responses waited for, here or at a leader. One sync serves all that wait."),
-		pacedWrites:     counter("paced_writes_total",
+		responseSyncs: counter("response_syncs_total", "Syncs that responses waited for, here or at a leader. One sync serves all that wait."),
+		pacedWrites: counter("paced_writes_total",
 			"Writes that waited at least 5 ms for their tenant's share of the store, or for most replicas to apply its earlier writes."),
 		syncLagRefusals: counter("sync_lag_refusals_total", "Writes refused because most replicas had not synced earlier ones for 2 s, or could not."),
 

@@ -78,7 +78,7 @@ func redisBehaviours(s size) []behaviour {
 			prepare: func(ctx context.Context, c port) error {
 				return c.(redisPort).do(ctx, "EVAL", "for i = 1, 400 do redis.call('SET', 'report/' .. i, 'v', 'PX', 20 * i) end", 0)
 			},
-			call: repeats("EVAL_RO", checkingScript, 0, 200*s.keys),
+			call: repeats("EVAL_RO", checkingScript, 0, 50*s.keys),
 		},
 		behaviour{
 			name: "flush", callers: 1, once: true,
