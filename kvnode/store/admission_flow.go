@@ -83,7 +83,7 @@ type writeClass struct {
 // classify returns a write's class, and its size: the work that the command itself shows.
 func classify(c *command.Command) (class writeClass, size work.Units) {
 	class.kind = c.Kind
-	bytes, compared := c.Size(), 0
+	bytes, compared, etcdOps := c.Size(), 0, 0
 	for op := range operations(c) {
 		bytes += min(op.Offset(), command.MaxValue)
 		switch op.Kind {
@@ -92,7 +92,7 @@ func classify(c *command.Command) (class writeClass, size work.Units) {
 				class.openEnded, class.op = true, collection.CodeOf(op.Value)
 			}
 		case command.Etcd:
-			class.reach = etcd.ReachOf(op.Value)
+			class.reach, etcdOps = etcd.ReachOf(op.Value)
 			class.openEnded = class.reach != etcd.NamedKeys
 		case command.DeleteRange, command.CompareRange, command.CompareCount:
 			class.openEnded = true
@@ -102,6 +102,7 @@ func classify(c *command.Command) (class writeClass, size work.Units) {
 		}
 	}
 	size = work.Request + work.Units(max(0, len(c.Writes)-1))*work.Key + loggedCopies*work.Bytes(bytes)
+	size += work.Units(max(0, etcdOps-freeEtcdOps)) * etcdOpWork
 	if c.Kind == command.TxnPiece { // All pieces have one class, so they keep their order. The last one runs the transaction.
 		return writeClass{kind: c.Kind, openEnded: true}, size
 	}

@@ -32,6 +32,8 @@ const (
 
 	// loggedCopies counts the copies of a write's bytes: into the entry, the log, the messages and the engine.
 	loggedCopies = 4
+	// etcdOpWork is what each operation of an etcd's Txn adds, beyond the freeEtcdOps of a conditional update.
+	etcdOpWork, freeEtcdOps = 3 * work.Request, 2
 	// manyComparisons is the number of compared keys from which a transaction is open-ended. Fewer keys read at most as
 	// much as one op on a collection.
 	manyComparisons = 16

@@ -17,29 +17,30 @@ const (
 // manyValues is the number of stored values from which a Txn that reads them may be expensive.
 const manyValues = 8
 
-// ReachOf skims an encoded command without allocating, because a leader calls it for every put. The result for a malformed
-// command means nothing.
-func ReachOf(encoded []byte) Reach {
+// ReachOf skims an encoded command without allocating, because a leader calls it for every put. It also counts the operations
+// of a Txn, in all its branches. The result for a malformed command means nothing.
+func ReachOf(encoded []byte) (_ Reach, ops int) {
 	s := skimmer{decoder: newDecoder(encoded)}
 	switch kind := s.uint(); kind {
 	case uint64(Nothing):
-		return DeletedRange
+		return DeletedRange, 0
 	case uint64(Revoke):
-		return LeasedKeys
+		return LeasedKeys, 0
 	case uint64(Transact):
 		s.txn(1)
 	}
 	if s.values >= manyValues {
-		return StoredValues
+		return StoredValues, s.operations
 	}
-	return s.reach
+	return s.reach, s.operations
 }
 
 // skimmer reads the same encoding as [commandDecoder].
 type skimmer struct {
 	decoder
-	reach  Reach
-	values int // that the Txn compares or copies
+	reach      Reach
+	operations int
+	values     int // that the Txn compares or copies
 }
 
 func (s *skimmer) txn(depth int) {
@@ -66,6 +67,7 @@ func (s *skimmer) span(ofRange Reach) {
 
 func (s *skimmer) ops(depth int) {
 	for range s.count(MaxOps) {
+		s.operations++
 		switch OpKind(s.upTo(uint64(opKinds - 1))) {
 		case Put:
 			var ignoreValue, other bool

@@ -25,8 +25,12 @@ func TestReachOfFindsRangesBehindAnyOtherOperation(t *testing.T) {
 	} {
 		encoded := c.command.Encode()
 		var got Reach
-		if allocations := testing.AllocsPerRun(1, func() { got = ReachOf(encoded) }); got != c.want || allocations > 0 {
+		if allocations := testing.AllocsPerRun(1, func() { got, _ = ReachOf(encoded) }); got != c.want || allocations > 0 {
 			t.Errorf("%s: reach %d with %v allocations, want %d", name, got, allocations, c.want)
 		}
+	}
+	nested := after(Op{Kind: Nested, Txn: &Txn{Then: points}})
+	if _, ops := ReachOf(nested.Encode()); ops != 10 {
+		t.Errorf("%d operations, want 10", ops)
 	}
 }
