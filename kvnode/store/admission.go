@@ -196,7 +196,7 @@ func (a *workerAdmission) hasRoom(f *flow) bool {
 	if a.isContended() {
 		window, width = sharedWindow(), min(width, maxSharedWidth)
 	}
-	// Work that is on its way to distant followers delays nobody.
+	// Entries in transit to distant followers do not occupy the applier, so the window grows with the round trip.
 	window += work.Units(min(max(f.replica.admission.quickestMs, 1)-1, maxRoundTripMs)) * work.Millisecond
 	return f.fits(window) && (!f.class.openEnded || f.running < width) && !a.outrunsMajority(f)
 }

@@ -29,7 +29,7 @@ const (
 
 // freezeShares gives each user a share of time in which its freezes may hold back others in one shard (X64).
 //
-// Only the time in which something waits counts, so a user who disturbs nobody may freeze without a pause. A freeze that
+// A freeze counts only while it blocks other work, so uncontended freezes are not limited. A freeze that
 // has begun is never cut short, or its job could not finish. The next one waits instead. The debts are the leader's own,
 // and an election forgives them. All times are the shard's. It is safe for concurrent use.
 type freezeShares struct {
