@@ -135,6 +135,10 @@ func (c *leaseChanges) finish(on bool) {
 	ended := c.poll(recoveryTimeout, func() bool {
 		c.startAll()
 		c.pd.ensureLeader()
+		if c.planLost {
+			// The driver may hear of the lost plan only after the command. Health then asks the administrator to repeat it.
+			c.set(on)
+		}
 		for _, n := range c.nodes {
 			if !n.up() || n.store.Durability.Report().Revision != c.durability.plan.GetRevision() {
 				return false
