@@ -205,14 +205,14 @@ func (c *Client) connect(ctx context.Context) error {
 }
 
 // leavesUnchecked reports whether an error means that the client's credentials may not have been checked. That
-// happens if the router is too busy to hash the password, is stopping, or has not answered.
+// happens if the router is too busy to hash the password, has yet to hear of new users, is stopping, or has not answered.
 func leavesUnchecked(err error) bool {
 	d := kvpb.DetailOf(err)
 	if d == nil {
 		answers := []codes.Code{codes.OK, codes.Unimplemented, codes.Unauthenticated, codes.PermissionDenied}
 		return !slices.Contains(answers, status.Code(err))
 	}
-	return d.Reason == kvpb.Reason_REASON_BUSY || d.Reason == kvpb.Reason_REASON_SHUTTING_DOWN
+	return d.Reason == kvpb.Reason_REASON_BUSY || d.Reason == kvpb.Reason_REASON_NOT_READY || d.Reason == kvpb.Reason_REASON_SHUTTING_DOWN
 }
 
 // reach returns the first router that answers.

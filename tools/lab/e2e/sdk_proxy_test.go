@@ -98,7 +98,7 @@ func (p *faultyRouters) arm(fault string, count int) bool {
 		p.stopNext = true
 	case "busy": // count requests are refused
 		p.busyRequests = count
-	case "busy-probes": // count tests of the credentials are refused
+	case "busy-probes": // count tests of the credentials are refused, with BUSY and NOT_READY in turn
 		p.busyProbes = count
 	case "lose-probes": // count tests of the credentials get no answer from the router, after those that are refused
 		p.lostProbes = count
@@ -246,7 +246,7 @@ func (c *proxiedCall) editRequests(m proto.Message) (proto.Message, error) {
 	case *kvpb.BatchGetRequest:
 		if len(m.Keys) == 0 && c.busyProbes > 0 {
 			c.busyProbes--
-			return nil, kvpb.Errorf(kvpb.Reason_REASON_BUSY, "injected")
+			return nil, kvpb.Errorf([]kvpb.Reason{kvpb.Reason_REASON_NOT_READY, kvpb.Reason_REASON_BUSY}[c.busyProbes%2], "injected")
 		}
 		if len(m.Keys) == 0 && c.lostProbes > 0 {
 			c.lostProbes--

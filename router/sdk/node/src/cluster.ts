@@ -286,9 +286,12 @@ export async function pause(attempt: number, deadline: number, atLeastMs = 0): P
   return true;
 }
 
-/** A router with too many passwords to hash refuses a test of the credentials, or answers it too late. */
+/**
+ * A router with too many passwords to hash refuses a test of the credentials, or answers it too late. One that has yet
+ * to hear of new users is not ready to call credentials wrong.
+ */
 function leavesUnchecked(failure: MiruvorError): boolean {
-  return ["BUSY", "CONNECTION_LOST", "SHUTTING_DOWN"].includes(failure.reason);
+  return ["BUSY", "CONNECTION_LOST", "NOT_READY", "SHUTTING_DOWN"].includes(failure.reason);
 }
 
 function parseAddresses(routers: string | readonly string[]): string[] {

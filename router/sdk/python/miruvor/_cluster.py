@@ -279,8 +279,11 @@ def _parse_addresses(routers: str | Sequence[str]) -> list[str]:
 
 
 def _leaves_unchecked(failure: Error) -> bool:
-    """A router with too many passwords to hash refuses a test of the credentials, or answers it too late."""
-    return failure.reason in ("BUSY", "CONNECTION_LOST", "SHUTTING_DOWN")
+    """A router with too many passwords to hash refuses a test of the credentials, or answers it too late.
+
+    One that has yet to hear of new users is not ready to call credentials wrong.
+    """
+    return failure.reason in ("BUSY", "CONNECTION_LOST", "NOT_READY", "SHUTTING_DOWN")
 
 
 def _is_hopeless(router: Router) -> bool:
