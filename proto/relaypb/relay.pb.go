@@ -313,9 +313,12 @@ type ForwardResponse struct {
 	// The receiver's last report of usage was empty, and it will send one that is not as soon as that changes.
 	UsesNoQuota bool `protobuf:"varint,5,opt,name=uses_no_quota,json=usesNoQuota,proto3" json:"uses_no_quota,omitempty"`
 	// Set if the sender has missed messages of the receiver.
-	Gap           *Gap `protobuf:"bytes,6,opt,name=gap,proto3" json:"gap,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Gap *Gap `protobuf:"bytes,6,opt,name=gap,proto3" json:"gap,omitempty"`
+	// The time since the receiver's first subscription; zero if it has had none. A sender that has only just learned of the
+	// receiver sends the messages that it has published in that time, or else a Gap.
+	SubscribedForUs int64 `protobuf:"varint,7,opt,name=subscribed_for_us,json=subscribedForUs,proto3" json:"subscribed_for_us,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ForwardResponse) Reset() {
@@ -388,6 +391,13 @@ func (x *ForwardResponse) GetGap() *Gap {
 		return x.Gap
 	}
 	return nil
+}
+
+func (x *ForwardResponse) GetSubscribedForUs() int64 {
+	if x != nil {
+		return x.SubscribedForUs
+	}
+	return 0
 }
 
 // Gap tells a router that published messages have not reached it. It disconnects the subscribers that may have missed one.
@@ -1064,14 +1074,15 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\vwants_lease\x18\a \x01(\bR\n" +
 	"wantsLease\x12+\n" +
 	"\x11interests_version\x18\b \x01(\x04R\x10interestsVersion\x12'\n" +
-	"\x03gap\x18\t \x01(\v2\x15.miruvor.relay.v1.GapR\x03gap\"\xae\x02\n" +
+	"\x03gap\x18\t \x01(\v2\x15.miruvor.relay.v1.GapR\x03gap\"\xda\x02\n" +
 	"\x0fForwardResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\x126\n" +
 	"\bsentinel\x18\x02 \x01(\v2\x1a.miruvor.relay.v1.SentinelR\bsentinel\x123\n" +
 	"\achoices\x18\x03 \x01(\v2\x19.miruvor.relay.v1.ChoicesR\achoices\x12-\n" +
 	"\x05lease\x18\x04 \x01(\v2\x17.miruvor.relay.v1.LeaseR\x05lease\x12\"\n" +
 	"\ruses_no_quota\x18\x05 \x01(\bR\vusesNoQuota\x12'\n" +
-	"\x03gap\x18\x06 \x01(\v2\x15.miruvor.relay.v1.GapR\x03gap\"U\n" +
+	"\x03gap\x18\x06 \x01(\v2\x15.miruvor.relay.v1.GapR\x03gap\x12*\n" +
+	"\x11subscribed_for_us\x18\a \x01(\x03R\x0fsubscribedForUs\"U\n" +
 	"\x03Gap\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x16\n" +
 	"\x06hashes\x18\x02 \x03(\x06R\x06hashes\x12\x1e\n" +

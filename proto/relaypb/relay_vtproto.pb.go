@@ -149,6 +149,11 @@ func (m *ForwardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SubscribedForUs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SubscribedForUs))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.Gap != nil {
 		size, err := m.Gap.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -876,6 +881,9 @@ func (m *ForwardResponse) SizeVT() (n int) {
 	if m.Gap != nil {
 		l = m.Gap.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.SubscribedForUs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.SubscribedForUs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1639,6 +1647,25 @@ func (m *ForwardResponse) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SubscribedForUs", wireType)
+			}
+			m.SubscribedForUs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SubscribedForUs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

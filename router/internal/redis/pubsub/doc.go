@@ -18,6 +18,7 @@
 //	which routers get reports of quota usage        usage.go
 //	how long a call waits for other routers         mesh.go (Config)
 //	batches, retries and probes to another router   peer.go
+//	messages for a router that is not known yet     backlog.go
 //	how a router learns that it has lost messages   gap.go
 //	which routers may forward; how they are dialed  receive.go; router/peers.go
 //	how Sentinel finds a router to be down          sentinels.go

@@ -13,12 +13,10 @@ import (
 //
 //   - The request that held them was retried in vain.
 //   - The peer's queue was full.
-//   - They were published while this router did not know the peer: before the placement driver listed it, or after
-//     [Mesh.removeIfGone].
+//   - They were published while this router did not know the peer, and have left the [backlog].
 //
 // Every request and every response to the peer carries the gap, until a request with it has been answered. The peer
-// therefore disconnects the subscribers before it delivers a later message. A new router sees the gaps of the third kind
-// while it joins, and so before it has subscribers.
+// therefore disconnects the subscribers before it delivers a later message.
 //
 // peer.mu guards the fields.
 type gap struct {
@@ -44,6 +42,9 @@ func (p *peer) drop(op *relaypb.Op) {
 		g.sorted, g.everywhere = nil, true
 	}
 }
+
+// dropUnknown records that the peer may have missed messages of any channel. The caller holds p.mu.
+func (p *peer) dropUnknown() { p.gap = gap{number: p.mesh.sequence.Add(1), everywhere: true} }
 
 // unconfirmedGap returns nil if the peer has confirmed every loss.
 func (p *peer) unconfirmedGap() *relaypb.Gap {

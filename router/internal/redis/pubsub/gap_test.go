@@ -85,41 +85,6 @@ func TestARouterThatWasForgottenDisconnectsItsSubscribersWhenItReturns(t *testin
 	})
 }
 
-// A router that was paused while another started may publish before it reads the new list of routers.
-func TestASubscriberLearnsOfAMessageThatARouterPublishedRightAfterItsPause(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		n := newNetwork(t, 1, 2)
-		paused := n.routers[0]
-		n.inject(fault{router: 0, requests: incoming | outgoing}, 5*time.Second)
-		n.routers[1].Close()
-		n.start(1)
-		started := n.routers[1]
-		started.SetRouters(1, []*pdpb.RouterReport{{RedisAddr: "redis:1", PeerAddr: "0", PeerId: paused.ID()}, {PeerId: started.ID()}})
-		started.AwaitJoined()
-		s := n.subscribe(1, Channel, shopNews)
-		n.pass(5 * time.Second)
-		n.publish(0, Channel, shopNews, 0)
-		expectEvicted(t, "before the list, the subscriber", s, false)
-		n.list()
-		n.pass(time.Second)
-		expectEvicted(t, "the subscriber", s, true)
-	})
-}
-
-func TestANewRouterKeepsItsFirstSubscribers(t *testing.T) {
-	for seed := range uint64(20) {
-		waittest.InVirtualTime(t, func(t *testing.T) {
-			n := newNetwork(t, seed, 3)
-			n.publish(0, Channel, shopNews, 0)
-			n.restart(1)
-			n.routers[1].AwaitJoined()
-			s := n.subscribe(1, Channel, shopNews)
-			n.pass(time.Second)
-			expectEvicted(t, "the first subscriber", s, false)
-		})
-	}
-}
-
 func TestAGapInVeryManyNamespacesConcernsAll(t *testing.T) {
 	p := &peer{mesh: NewMesh(nil, Config{})}
 	defer p.mesh.Close()

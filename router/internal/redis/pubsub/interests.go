@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/murmur3"
@@ -66,6 +67,8 @@ type interests struct {
 	uses    map[interest]*interestUse
 	leases  map[*peer]time.Time // when each granted lease ends
 	sweptAt time.Time
+
+	firstAt atomic.Pointer[time.Time] // when the first subscription began; read without the lock
 }
 
 type interestUse struct {
@@ -89,6 +92,9 @@ func (s *interests) acquire(kind Kind, names [][]byte) {
 	awaited := map[chan struct{}]bool{}
 	var added []interest
 	s.mu.Lock()
+	if s.firstAt.Load() == nil {
+		s.firstAt.Store(new(time.Now()))
+	}
 	s.sweep()
 	for _, name := range names {
 		x := interestOf(kind, name)
@@ -144,6 +150,14 @@ func (s *interests) release(kind Kind, name []byte) {
 	use := s.uses[interestOf(kind, name)]
 	use.subscriptions--
 	use.releasedAt = time.Now()
+}
+
+// subscribedFor returns the time since the first subscription, rounded up to a microsecond, or zero if there was none.
+func (s *interests) subscribedFor() time.Duration {
+	if at := s.firstAt.Load(); at != nil {
+		return time.Since(*at) + time.Microsecond
+	}
+	return 0
 }
 
 // grant returns a lease for a router that has the given version of the set, or nil if the set is too large.

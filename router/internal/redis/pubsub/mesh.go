@@ -52,6 +52,7 @@ type Mesh struct {
 	token, id string
 	handler   atomic.Pointer[Handler]
 	sentinel  sentinelOffer
+	backlog   backlog
 
 	ctx        context.Context // canceled by Mesh.Close
 	cancel     func()
@@ -137,9 +138,10 @@ func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 		return
 	}
 	p := &peer{mesh: m, id: r.PeerId, addr: r.PeerAddr, client: relaypb.NewRelayClient(conn), listed: true, ready: make(chan struct{}, 1)}
+	p.hasCalled = make(chan struct{})
 	p.servesRedis = r.RedisAddr != ""
-	if p.servesRedis && m.published.Load() > 0 {
-		p.gap = gap{number: m.sequence.Add(1), everywhere: true}
+	if p.servesRedis {
+		p.unsent = m.backlog.youngerThan(m.config.RetryTime)
 	}
 	p.batchFor(0).sealed = true // Keep the first batch empty, so that the first request only checks that the peer is up.
 	m.peers[p.id] = p
@@ -173,8 +175,20 @@ func (m *Mesh) removeIfGone(p *peer) bool {
 
 // join waits until the other routers know this router, and so forward published messages to it. It sends them an
 // empty operation. Each of them delays its answer until it knows the sender.
+//
+// It also waits for their first requests, so that they find no subscribers here, and send nothing of their [backlog].
 func (m *Mesh) join() {
-	m.broadcast(&relaypb.Op{}).Wait()
+	c := m.broadcast(&relaypb.Op{})
+	for _, part := range c.parts {
+		if part.wait(c.deadline) == nil {
+			continue
+		}
+		select {
+		case <-part.peer.hasCalled:
+		case <-time.After(time.Until(c.deadline)):
+		case <-m.ctx.Done():
+		}
+	}
 	m.setJoined()
 }
 
@@ -221,6 +235,9 @@ func (m *Mesh) startOnPeers(op *relaypb.Op, enqueue func(*peer) (_ part, awaited
 	c := &Call{result: &relaypb.Result{}}
 	m.mu.RLock()
 	defer m.mu.RUnlock()
+	if op.Verb == relaypb.Verb_VERB_PUBLISH {
+		m.backlog.add(op) // under m.mu, so that a new peer gets the message either from the backlog or below
+	}
 	for _, p := range m.peers {
 		if !p.servesRedis && op.Verb != relaypb.Verb_VERB_CLAIM_TURN {
 			continue

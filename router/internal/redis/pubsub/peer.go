@@ -40,11 +40,13 @@ type peer struct {
 
 	lease       lease
 	gap         gap
-	usesNoQuota bool // the peer's last response has said so, and no report of usage has contradicted it
+	unsent      *recent // the [backlog] from before the peer was known, until its first response
+	usesNoQuota bool    // the peer's last response has said so, and no report of usage has contradicted it
 
 	receiving  sync.Mutex
 	received   uint64 // the sequence number of the last request from the peer
 	receivedAt time.Time
+	hasCalled  chan struct{} // closed by the first request from the peer
 
 	accepting   sync.Mutex // makes the request that repeats a gap wait until its subscribers are evicted
 	acceptedGap uint64     // the number of the last gap that the peer has reported
@@ -205,6 +207,7 @@ func (p *peer) send(ops []*relaypb.Op) ([]*relaypb.Result, error) {
 		if err == nil {
 			p.confirmGap(request.Gap)
 			p.acceptGap(response.Gap)
+			p.catchUp(time.Duration(response.SubscribedForUs)*time.Microsecond, sentAt)
 			if request.WantsLease {
 				p.acceptLease(response.Lease, sentAt)
 			}
@@ -260,6 +263,10 @@ func (p *peer) discard() {
 		}
 	}
 	p.queue, p.bytes = nil, 0
+	if p.unsent != nil {
+		p.unsent = nil
+		p.dropUnknown()
+	}
 }
 
 func (p *peer) isLagging() bool {

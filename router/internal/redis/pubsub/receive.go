@@ -23,11 +23,15 @@ func (m *Mesh) Forward(ctx context.Context, r *relaypb.ForwardRequest) (*relaypb
 		response.Lease = m.hub.interests.grant(p, r.InterestsVersion)
 	}
 	response.Gap = p.unconfirmedGap()
+	response.SubscribedForUs = m.hub.interests.subscribedFor().Microseconds()
 	p.acceptGap(r.Gap)
 	p.receiving.Lock()
 	defer p.receiving.Unlock()
 	if r.Sequence <= p.received {
 		return response, nil
+	}
+	if p.received == 0 {
+		close(p.hasCalled)
 	}
 	p.received = r.Sequence
 	p.receivedAt = time.Now()
