@@ -245,7 +245,8 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 		c.caller.LoginLater(credentials)
 		return ""
 	}
-	if p == nil || p.Enabled() || len(p.Record().Users) > 0 || p.MayBelongToNamespace(credentials) {
+	namesUser := (credentials.User != "" && credentials.User != access.DefaultUser) || access.IsToken(credentials.Secret)
+	if p == nil || p.Enabled() || len(p.Record().Users) > 0 || namesUser {
 		restore := c.caller.SaveLogin()
 		d := c.caller.Login(action, credentials)
 		// If the credentials are valid, check the connection limit of the user's namespace. If the namespace is full,
@@ -258,7 +259,6 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 			return commands.RefusalText(d)
 		}
 	}
-	namesUser := (credentials.User != "" && credentials.User != access.DefaultUser) || access.IsToken(credentials.Secret)
 	if namesUser && p != nil && p.Record().UsersWithheld {
 		return "WRONGPASS " + guard.ErrUsersWithheld.Error()
 	}

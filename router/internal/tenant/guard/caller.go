@@ -58,7 +58,8 @@ type Caller struct {
 
 	mu          sync.Mutex // held while the caller's cached permissions (view) are recomputed
 	credentials *access.Credentials
-	unchecked   bool // the credentials are from LoginLater, and have not been checked yet
+	unchecked   bool                // the credentials are from LoginLater, and have not been checked yet
+	failedLogin *access.Credentials // see keepFailedLogin
 	certificate *x509.Certificate
 	verified    bool // the client has a certificate of the cluster's CA, which may be that of a node
 }
@@ -165,7 +166,7 @@ func (c *Caller) Logout() { c.setCredentials(nil) }
 func (c *Caller) setCredentials(credentials *access.Credentials) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.credentials, c.unchecked = credentials, false
+	c.credentials, c.unchecked, c.failedLogin = credentials, false, nil
 	c.refresh()
 }
 

@@ -129,6 +129,11 @@ func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 	if record.Revision >= g.missed {
 		g.missed = 0
 	}
+	g.install(record)
+}
+
+// install replaces the state, so that every caller is checked again. It needs the lock g.replacing.
+func (g *Guard) install(record *pdpb.AccessPolicy) {
 	old, policy := g.state.Load(), access.Compile(record)
 	s := &state{policy: policy, accounts: accountsOf(policy, old.accounts), suspension: g.suspensionUnder(record), replaced: make(chan struct{})}
 	s.occupancies = occupanciesOf(policy, old.occupancies)

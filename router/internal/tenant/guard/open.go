@@ -14,6 +14,12 @@ import (
 // so that the keys of different applications do not mix. That guards against mistakes only, because a client without
 // credentials reaches every key.
 func (c *Caller) openView(s *state) *view {
+	if c.failedLogin != nil && s.policy.MayBelongToNamespace(*c.failedLogin) {
+		c.credentials, c.unchecked, c.failedLogin = c.failedLogin, false, nil
+	}
+	if c.guard.mayLack(s, c.failedLogin) {
+		return &view{state: s, err: ErrBehind}
+	}
 	mustBeValid := c.reliesOnCredentials(s.policy)
 	if len(s.policy.Record().Namespaces) == 0 && !mustBeValid && !c.guard.mayLack(s, c.credentials) {
 		return s.open
@@ -60,12 +66,16 @@ func explainOpenRefusal(p *access.Policy, err error) error {
 }
 
 // keepFailedLogin makes an open cluster refuse a client that has failed to log in to a namespace, until it logs in.
-// Clients such as redis-cli go on after a failed login, and would use the keys of the root.
+// Clients such as redis-cli go on after a failed login, and would use the keys of the root. The router may learn of
+// that namespace only later, so openView judges the credentials under each policy.
 func (c *Caller) keepFailedLogin(s *state, credentials access.Credentials) {
-	p := s.policy
-	if p != nil && !p.Enabled() && (p.MayBelongToNamespace(credentials) || c.guard.mayLack(s, &credentials)) && c.current().user == nil {
-		c.setCredentials(&credentials)
+	if s.policy == nil || s.policy.Enabled() || c.current().user != nil {
+		return
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.failedLogin = &credentials
+	c.refresh()
 }
 
 // authenticated reports whether the caller has the rights of its own user. It is false in an open cluster.

@@ -67,9 +67,9 @@ func (g *Guard) NewWitness() *Witness { return &Witness{guard: g} }
 // maxNotices notices.
 func (w *Witness) Notice(announced, additions uint64) {
 	g, revision := w.guard, announced-min(additions, announced)
-	g.announced.Store(announced)
 	g.replacing.Lock()
 	defer g.replacing.Unlock()
+	g.announce(announced)
 	g.missed = min(g.missed, revision) // the revision falls if the whole cluster returns to older copies
 	if revision != w.latest.revision {
 		w.latest = lag{revision: revision}
@@ -84,6 +84,17 @@ func (w *Witness) Notice(announced, additions uint64) {
 		if g.Suspension() == nil {
 			g.suspend(ErrBehind)
 		}
+	}
+}
+
+// announce records the revision that a store knows. An open cluster serves unknown credentials in the root unless the
+// router is behind, so its callers are checked again when that changes. It needs the lock g.replacing.
+func (g *Guard) announce(revision uint64) {
+	s := g.state.Load()
+	wasBehind := g.isBehind(s)
+	g.announced.Store(revision)
+	if g.isBehind(s) != wasBehind && s.suspension == nil && !s.policy.Enabled() {
+		g.install(s.policy.Record())
 	}
 }
 

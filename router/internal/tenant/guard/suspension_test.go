@@ -121,6 +121,36 @@ func TestARouterThatMissesOnlyAdditionsServesTheClientsThatItKnows(t *testing.T)
 	}
 }
 
+func TestANewTenantThatCameBeforeTheFirstNoticeDoesNotStayInTheRoot(t *testing.T) {
+	token, _ := access.NewToken("t")
+	chain := []*x509.Certificate{{Subject: pkix.Name{CommonName: access.TenantCertificateName("tenant")}}}
+	password := access.Credentials{User: "tenant", Secret: "new"}
+	for how, arrive := range map[string]func(*guard.Caller){
+		"a token":        func(c *guard.Caller) { c.Present(nil, "Bearer "+token) },
+		"a password":     func(c *guard.Caller) { c.PresentCredentials(password) },
+		"a failed login": func(c *guard.Caller) { c.Login("auth", password) },
+		"a certificate": func(c *guard.Caller) {
+			c.Present(&tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}, "")
+		},
+	} {
+		g := guard.Open()
+		tenant, anonymous := connect(g), connect(g)
+		tenant.Logout()
+		anonymous.Logout()
+		arrive(tenant)
+		if d := tenant.Authorize("get", get("r")); d != nil {
+			t.Fatalf("%s before the notice: %v", how, d)
+		}
+		g.NewWitness().Notice(1, 1)
+		if d := tenant.Authorize("get", get("r")); d.GetReason() != kvpb.Reason_REASON_NOT_READY {
+			t.Errorf("a tenant with %s gets %v, want NOT_READY", how, d)
+		}
+		if d := anonymous.Authorize("get", get("r")); d != nil {
+			t.Errorf("a client without credentials gets %v", d)
+		}
+	}
+}
+
 func TestFurtherChangesDoNotPutOffASuspension(t *testing.T) {
 	for name, changes := range map[string]func(*guard.Guard, *guard.Witness){
 		"it gets none": func(_ *guard.Guard, w *guard.Witness) { hear(w, 8, 6); hear(w, 9, 6) },
