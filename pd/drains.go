@@ -58,7 +58,8 @@ func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 	d := &pdpb.Drain{Store: uint64(store), Empty: true, Obstacle: stuck.obstacle}
 	for i := range c.placing.survey.Shards {
 		sh := &c.placing.survey.Shards[i]
-		if sh.Peer(store) != nil {
+		// A driver that has just taken over knows no members yet, but it has the shard's record.
+		if sh.Peer(store) != nil || (len(sh.Peers) == 0 && slices.Contains(sh.Hosts, store)) {
 			d.ReplicasLeft++
 			d.BytesLeft += sh.Bytes
 		}

@@ -122,3 +122,11 @@ func TestAPassingStateIsReportedOnlyIfItLastsAtOneShard(t *testing.T) {
 		t.Errorf("when it has lasted: %v", issues)
 	}
 }
+
+func TestADrainKeepsItsReplicasWhileANewDriverWaitsForReports(t *testing.T) {
+	c := drainingOneOfFour()
+	c.placing.survey.Shards = []cluster.ShardInfo{{ID: 1, Hosts: []ident.StoreID{1, 2, 3}}, {ID: 2, Hosts: []ident.StoreID{2, 3, 4}}}
+	if d := c.drainProgress(1); d.Empty || d.ReplicasLeft != 1 {
+		t.Errorf("the drain is %v, want one replica left", d)
+	}
+}
