@@ -38,9 +38,9 @@ func (v Viewer) SeesConnections() bool {
 	return v.user == nil || (v.user.Administers() && v.user.Namespace() == nil)
 }
 
-// SeesNamespace reports whether a viewer that sees the cluster may see the name of the namespace with a prefix.
-func (v Viewer) SeesNamespace(prefix []byte) bool {
-	return v.user == nil || v.user.Namespace() == nil || v.SeesKey(prefix, true)
+// SeesNamespace reports whether the viewer may see a namespace's name. The tenant of an open cluster sees only its own.
+func (v Viewer) SeesNamespace(name string) bool {
+	return v.user == nil || (v.user.Monitors() && (v.user.Namespace() == nil || v.user.Namespace().Name == name))
 }
 
 // SeesUser reports whether the viewer may see a user's name, addresses and quota.

@@ -45,7 +45,7 @@ func (s *Service) report(v guard.Viewer) *loadpb.GetLoadResponse {
 		r.Shards = append(r.Shards, &loadpb.ShardLoad{Shard: uint64(shard), LeaderStore: s.leaderOf(shard), Traffic: seen.traffic(c)})
 	}
 	for n, c := range seen.namespaces {
-		if v.SeesNamespace(n.Prefix()) {
+		if v.SeesNamespace(n.Name) {
 			r.Namespaces = append(r.Namespaces, &loadpb.NamespaceLoad{Name: n.Name, Traffic: seen.traffic(c)})
 		}
 	}

@@ -102,7 +102,7 @@ func hideNames(w *loadpb.Wait, v guard.Viewer) {
 	if !v.SeesUser(w.User) {
 		w.User = ""
 	}
-	if !v.SeesCluster() {
+	if !v.SeesNamespace(w.Namespace) {
 		w.Namespace = ""
 	}
 }

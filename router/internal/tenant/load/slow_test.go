@@ -14,9 +14,10 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-func TestATenantLearnsNeitherTheNameNorTheKeysOfAnother(t *testing.T) {
+// twoTenants returns the callers of an administrator, of ann in the namespace "one", and of bob in "two".
+func twoTenants(authenticates bool) (*guard.Guard, map[string]*guard.Caller) {
 	policy := &pdpb.AccessPolicy{
-		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "one", Id: 1}, {Name: "two", Id: 2}},
+		Enabled: authenticates, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "one", Id: 1}, {Name: "two", Id: 2}},
 	}
 	g, callers := guard.Open(), map[string]*guard.Caller{}
 	for _, u := range []*pdpb.User{
@@ -30,6 +31,11 @@ func TestATenantLearnsNeitherTheNameNorTheKeysOfAnother(t *testing.T) {
 		callers[u.Name].Present(nil, "Bearer "+token)
 	}
 	g.Enforce(policy)
+	return g, callers
+}
+
+func TestATenantLearnsNeitherTheNameNorTheKeysOfAnother(t *testing.T) {
+	g, callers := twoTenants(true)
 	key := keyspace.Namespace{Name: "two"}.Database(3).Key([]byte("count"))
 	bob := work.TenantOf(key, work.Sum([]byte("bob")))
 	recorder := &Recorder{}
@@ -51,6 +57,21 @@ func TestATenantLearnsNeitherTheNameNorTheKeysOfAnother(t *testing.T) {
 	callers["bob"].Err()
 	if ann, bob := callers["ann"].NameKey(key), callers["bob"].NameKey(key); ann != "" || bob != `"count"` {
 		t.Errorf("an error names the key to ann as %s, and to bob as %s", ann, bob)
+	}
+}
+
+func TestWithoutAuthenticationAWaitNamesOnlyTheViewersNamespace(t *testing.T) {
+	g, callers := twoTenants(false)
+	recorder := &Recorder{}
+	callers["ann"].Err()
+	two := work.Sum(keyspace.Namespace{Name: "two"}.Prefix())
+	recorder.AddSlow(callers["ann"], nil, &loadpb.SlowRequest{Waited: WaitOf(g, &kvpb.Wait{Cause: kvpb.Wait_CAUSE_OTHER_WORK, NamespaceSum: two})})
+
+	for user, want := range map[string]string{"root": "two", "bob": "two", "ann": ""} {
+		viewer, _ := callers[user].View("test")
+		if got := recorder.slow.list(viewer, "")[0].Waited.Namespace; got != want {
+			t.Errorf("%s sees the namespace %q", user, got)
+		}
 	}
 }
 
