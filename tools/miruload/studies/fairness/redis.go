@@ -63,13 +63,50 @@ func pushes(key, element string, elements int) func(context.Context, port) error
 	}
 }
 
+// appends returns a behaviour's call that extends a string, and deletes it at three times the value's length.
+func appends(value string) func(context.Context, port, int) error {
+	return func(ctx context.Context, c port, _ int) error {
+		length, err := c.(redisPort).Append(ctx, "appended", value).Result()
+		if err != nil || length < int64(3*len(value)) {
+			return err
+		}
+		return c.(redisPort).do(ctx, "DEL", "appended")
+	}
+}
+
+// setsInMulti returns a behaviour's call that sets some keys of one tag in a transaction.
+func setsInMulti(keys int, value string) func(context.Context, port, int) error {
+	return func(ctx context.Context, c port, _ int) error {
+		_, err := c.(redisPort).TxPipelined(ctx, func(p redis.Pipeliner) error {
+			for _, key := range keysOf("{multi}/", 0, keys) {
+				p.Set(ctx, key, value, 0)
+			}
+			return nil
+		})
+		return err
+	}
+}
+
 // checkingScript reads keys that expire, and then computes for a while.
 const checkingScript = `for i = 1, 400 do redis.call('PTTL', 'report/' .. i) end
 local sum = 0 for i = 1, tonumber(ARGV[1]) do sum = sum + i end return 1`
 
+// largeWrites has only one case in a scaled-down study, because each takes seconds.
+func largeWrites(s size) []behaviour {
+	const fullBytes = 60 << 20
+	long := text(min(fullBytes, 630*s.keys))
+	cases := []behaviour{{name: "long strings", callers: 1, call: repeats("SET", "string", long)}}
+	if len(long) < fullBytes {
+		return cases
+	}
+	return append(cases,
+		behaviour{name: "long appends", callers: 1, call: appends(long)},
+		behaviour{name: "large MULTI", callers: 1, call: setsInMulti(50, long[:1<<20])},
+	)
+}
+
 func redisBehaviours(s size) []behaviour {
-	return append(commonBehaviours(s),
-		behaviour{name: "long strings", callers: 1, call: repeats("SET", "string", text(min(60<<20, 630*s.keys)))},
+	return append(slices.Concat(commonBehaviours(s), largeWrites(s)),
 		behaviour{name: "LRANGE", callers: s.clients, prepare: pushes("read", text(1000), s.keys/14), call: repeats("LRANGE", "read", 0, -1)},
 		behaviour{name: "LREM", callers: s.clients, prepare: pushes("searched", "job:1234", 10*s.keys), call: repeats("LREM", "searched", 0, "absent")},
 		behaviour{name: "endless scripts", callers: s.few(), endless: true, call: repeats("EVAL", "while true do end", 1, "spun")},
