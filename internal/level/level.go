@@ -36,7 +36,7 @@ const (
 	DividedEtcds Level = 16
 	// StagedCommits lets a store write a large entry in several batches, which its next start may have to undo.
 	StagedCommits Level = 16
-	// StringDrafts lets each piece of a long string write its part of the bitmap.
+	// StringDrafts lets each piece of a large string, or of a large edit, write its own nodes.
 	StringDrafts Level = 16
 
 	// Oldest is the floor: the lowest level at which this build serves. It applies the entries of all lower levels, and

@@ -27,11 +27,11 @@ func (s *Store) checkPiece(h *replicaHandle, p *kvpb.TxnPiece) *kvpb.ErrorDetail
 	return nil
 }
 
-// dropEarlyDraft turns a piece of a string into a plain one while the shard's level is too low for a draft (C45), so that
+// dropEarlyDraft turns a piece of a draft into a plain one while the shard's level is too low for it (C45), so that
 // routers need not know the level.
 func (h *replicaHandle) dropEarlyDraft(c *command.Command) {
 	if h.level.load() < level.StringDrafts {
-		c.ClearOfString()
+		c.ClearDraft()
 	}
 }
 

@@ -151,6 +151,65 @@ func (ExpireWhen) EnumDescriptor() ([]byte, []int) {
 	return file_kvpb_kv_proto_rawDescGZIP(), []int{1}
 }
 
+// DraftForm has the values of collection.DraftForm, which explains them.
+type DraftForm int32
+
+const (
+	DraftForm_DRAFT_FORM_UNSPECIFIED DraftForm = 0
+	DraftForm_DRAFT_FORM_BITMAP      DraftForm = 1
+	DraftForm_DRAFT_FORM_CHUNKS      DraftForm = 2
+	DraftForm_DRAFT_FORM_EDIT        DraftForm = 3
+	DraftForm_DRAFT_FORM_NEW_EDIT    DraftForm = 4
+	DraftForm_DRAFT_FORM_NEXT_EDIT   DraftForm = 5
+)
+
+// Enum value maps for DraftForm.
+var (
+	DraftForm_name = map[int32]string{
+		0: "DRAFT_FORM_UNSPECIFIED",
+		1: "DRAFT_FORM_BITMAP",
+		2: "DRAFT_FORM_CHUNKS",
+		3: "DRAFT_FORM_EDIT",
+		4: "DRAFT_FORM_NEW_EDIT",
+		5: "DRAFT_FORM_NEXT_EDIT",
+	}
+	DraftForm_value = map[string]int32{
+		"DRAFT_FORM_UNSPECIFIED": 0,
+		"DRAFT_FORM_BITMAP":      1,
+		"DRAFT_FORM_CHUNKS":      2,
+		"DRAFT_FORM_EDIT":        3,
+		"DRAFT_FORM_NEW_EDIT":    4,
+		"DRAFT_FORM_NEXT_EDIT":   5,
+	}
+)
+
+func (x DraftForm) Enum() *DraftForm {
+	p := new(DraftForm)
+	*p = x
+	return p
+}
+
+func (x DraftForm) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DraftForm) Descriptor() protoreflect.EnumDescriptor {
+	return file_kvpb_kv_proto_enumTypes[2].Descriptor()
+}
+
+func (DraftForm) Type() protoreflect.EnumType {
+	return &file_kvpb_kv_proto_enumTypes[2]
+}
+
+func (x DraftForm) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DraftForm.Descriptor instead.
+func (DraftForm) EnumDescriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{2}
+}
+
 type ChangeKind int32
 
 const (
@@ -188,11 +247,11 @@ func (x ChangeKind) String() string {
 }
 
 func (ChangeKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[2].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[3].Descriptor()
 }
 
 func (ChangeKind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[2]
+	return &file_kvpb_kv_proto_enumTypes[3]
 }
 
 func (x ChangeKind) Number() protoreflect.EnumNumber {
@@ -201,7 +260,7 @@ func (x ChangeKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeKind.Descriptor instead.
 func (ChangeKind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{2}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{3}
 }
 
 // ChangeCause is the operation that made a change, alone or in a batch or transaction.
@@ -276,11 +335,11 @@ func (x ChangeCause) String() string {
 }
 
 func (ChangeCause) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[3].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[4].Descriptor()
 }
 
 func (ChangeCause) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[3]
+	return &file_kvpb_kv_proto_enumTypes[4]
 }
 
 func (x ChangeCause) Number() protoreflect.EnumNumber {
@@ -289,7 +348,7 @@ func (x ChangeCause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeCause.Descriptor instead.
 func (ChangeCause) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{3}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{4}
 }
 
 type ModeKind int32
@@ -327,11 +386,11 @@ func (x ModeKind) String() string {
 }
 
 func (ModeKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[4].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[5].Descriptor()
 }
 
 func (ModeKind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[4]
+	return &file_kvpb_kv_proto_enumTypes[5]
 }
 
 func (x ModeKind) Number() protoreflect.EnumNumber {
@@ -340,7 +399,7 @@ func (x ModeKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ModeKind.Descriptor instead.
 func (ModeKind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{4}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{5}
 }
 
 type GateKind int32
@@ -384,11 +443,11 @@ func (x GateKind) String() string {
 }
 
 func (GateKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[5].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[6].Descriptor()
 }
 
 func (GateKind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[5]
+	return &file_kvpb_kv_proto_enumTypes[6]
 }
 
 func (x GateKind) Number() protoreflect.EnumNumber {
@@ -397,7 +456,7 @@ func (x GateKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use GateKind.Descriptor instead.
 func (GateKind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{5}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{6}
 }
 
 // CutStep is what a router asks of one shard for a cut. The drain goes to the leader, and all
@@ -470,11 +529,11 @@ func (x CutStep) String() string {
 }
 
 func (CutStep) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[6].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[7].Descriptor()
 }
 
 func (CutStep) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[6]
+	return &file_kvpb_kv_proto_enumTypes[7]
 }
 
 func (x CutStep) Number() protoreflect.EnumNumber {
@@ -483,7 +542,7 @@ func (x CutStep) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CutStep.Descriptor instead.
 func (CutStep) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{6}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{7}
 }
 
 type FreezeStep int32
@@ -524,11 +583,11 @@ func (x FreezeStep) String() string {
 }
 
 func (FreezeStep) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[7].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[8].Descriptor()
 }
 
 func (FreezeStep) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[7]
+	return &file_kvpb_kv_proto_enumTypes[8]
 }
 
 func (x FreezeStep) Number() protoreflect.EnumNumber {
@@ -537,7 +596,7 @@ func (x FreezeStep) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FreezeStep.Descriptor instead.
 func (FreezeStep) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{7}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{8}
 }
 
 // Kind says what a failed request may have done.
@@ -580,11 +639,11 @@ func (x Kind) String() string {
 }
 
 func (Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[8].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[9].Descriptor()
 }
 
 func (Kind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[8]
+	return &file_kvpb_kv_proto_enumTypes[9]
 }
 
 func (x Kind) Number() protoreflect.EnumNumber {
@@ -593,7 +652,7 @@ func (x Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Kind.Descriptor instead.
 func (Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{8}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{9}
 }
 
 type Reason int32
@@ -730,11 +789,11 @@ func (x Reason) String() string {
 }
 
 func (Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[9].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[10].Descriptor()
 }
 
 func (Reason) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[9]
+	return &file_kvpb_kv_proto_enumTypes[10]
 }
 
 func (x Reason) Number() protoreflect.EnumNumber {
@@ -743,7 +802,7 @@ func (x Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Reason.Descriptor instead.
 func (Reason) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{9}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{10}
 }
 
 type Wait_Cause int32
@@ -813,11 +872,11 @@ func (x Wait_Cause) String() string {
 }
 
 func (Wait_Cause) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[10].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[11].Descriptor()
 }
 
 func (Wait_Cause) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[10]
+	return &file_kvpb_kv_proto_enumTypes[11]
 }
 
 func (x Wait_Cause) Number() protoreflect.EnumNumber {
@@ -4020,7 +4079,7 @@ func (x *LargeTxnRequest) GetPiece() *TxnPiece {
 // lacks like a failed comparison.
 type TxnPiece struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Any key of the transaction.
+	// Any key of the transaction. In a piece of a draft, the key of its write.
 	Key []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// Random, and the same in all pieces.
 	Id uint64 `protobuf:"fixed64,2,opt,name=id,proto3" json:"id,omitempty"`
@@ -4036,9 +4095,9 @@ type TxnPiece struct {
 	ExpiriesMs []uint64 `protobuf:"varint,7,rep,packed,name=expiries_ms,json=expiriesMs,proto3" json:"expiries_ms,omitempty"`
 	// In the last piece: the comparisons that name an absence, which the leader cannot find in the data.
 	Absences []*Compare `protobuf:"bytes,8,rep,name=absences,proto3" json:"absences,omitempty"`
-	// The data has only bytes of a long string that the transaction puts, and the string's other bytes are in such pieces
-	// too. The shard may then write them to the string's bitmap at once. It may also ignore this field.
-	OfString      bool `protobuf:"varint,9,opt,name=of_string,json=ofString,proto3" json:"of_string,omitempty"`
+	// If set, the data has only bytes of the value of one write, whose other bytes are in such pieces too. The shard may
+	// then write them to a draft of this form at once. It may also ignore this field.
+	Draft         DraftForm `protobuf:"varint,9,opt,name=draft,proto3,enum=miruvor.kv.v1.DraftForm" json:"draft,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4129,11 +4188,11 @@ func (x *TxnPiece) GetAbsences() []*Compare {
 	return nil
 }
 
-func (x *TxnPiece) GetOfString() bool {
+func (x *TxnPiece) GetDraft() DraftForm {
 	if x != nil {
-		return x.OfString
+		return x.Draft
 	}
-	return false
+	return DraftForm_DRAFT_FORM_UNSPECIFIED
 }
 
 // RangeCompare holds if the shard's live records from first to last, both included, have this number and
@@ -14125,7 +14184,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x03txn\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnRequestR\x03txn\x12\x14\n" +
 	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x123\n" +
 	"\x06ranges\x18\x03 \x03(\v2\x1b.miruvor.kv.v1.RangeCompareR\x06ranges\x12-\n" +
-	"\x05piece\x18\x04 \x01(\v2\x17.miruvor.kv.v1.TxnPieceR\x05piece\"\x81\x02\n" +
+	"\x05piece\x18\x04 \x01(\v2\x17.miruvor.kv.v1.TxnPieceR\x05piece\"\x94\x02\n" +
 	"\bTxnPiece\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x06R\x02id\x12\x16\n" +
@@ -14135,8 +14194,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fmemory_bytes\x18\x06 \x01(\x04R\vmemoryBytes\x12\x1f\n" +
 	"\vexpiries_ms\x18\a \x03(\x04R\n" +
 	"expiriesMs\x122\n" +
-	"\babsences\x18\b \x03(\v2\x16.miruvor.kv.v1.CompareR\babsences\x12\x1b\n" +
-	"\tof_string\x18\t \x01(\bR\bofString\"s\n" +
+	"\babsences\x18\b \x03(\v2\x16.miruvor.kv.v1.CompareR\babsences\x12.\n" +
+	"\x05draft\x18\t \x01(\x0e2\x18.miruvor.kv.v1.DraftFormR\x05draft\"s\n" +
 	"\fRangeCompare\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\fR\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\fR\x04last\x12\x18\n" +
@@ -14928,7 +14987,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x13EXPIRE_WHEN_HAS_ONE\x10\x02\x12\x15\n" +
 	"\x11EXPIRE_WHEN_LATER\x10\x03\x12\x16\n" +
 	"\x12EXPIRE_WHEN_SOONER\x10\x04\x12\x19\n" +
-	"\x15EXPIRE_WHEN_CUT_SHORT\x10\x05*n\n" +
+	"\x15EXPIRE_WHEN_CUT_SHORT\x10\x05*\x9d\x01\n" +
+	"\tDraftForm\x12\x1a\n" +
+	"\x16DRAFT_FORM_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11DRAFT_FORM_BITMAP\x10\x01\x12\x15\n" +
+	"\x11DRAFT_FORM_CHUNKS\x10\x02\x12\x13\n" +
+	"\x0fDRAFT_FORM_EDIT\x10\x03\x12\x17\n" +
+	"\x13DRAFT_FORM_NEW_EDIT\x10\x04\x12\x18\n" +
+	"\x14DRAFT_FORM_NEXT_EDIT\x10\x05*n\n" +
 	"\n" +
 	"ChangeKind\x12\x1b\n" +
 	"\x17CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
@@ -15067,507 +15133,509 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 	return file_kvpb_kv_proto_rawDescData
 }
 
-var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
 var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 156)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                  // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                 // 1: miruvor.kv.v1.ExpireWhen
-	(ChangeKind)(0),                 // 2: miruvor.kv.v1.ChangeKind
-	(ChangeCause)(0),                // 3: miruvor.kv.v1.ChangeCause
-	(ModeKind)(0),                   // 4: miruvor.kv.v1.ModeKind
-	(GateKind)(0),                   // 5: miruvor.kv.v1.GateKind
-	(CutStep)(0),                    // 6: miruvor.kv.v1.CutStep
-	(FreezeStep)(0),                 // 7: miruvor.kv.v1.FreezeStep
-	(Kind)(0),                       // 8: miruvor.kv.v1.Kind
-	(Reason)(0),                     // 9: miruvor.kv.v1.Reason
-	(Wait_Cause)(0),                 // 10: miruvor.kv.v1.Wait.Cause
-	(*Condition)(nil),               // 11: miruvor.kv.v1.Condition
-	(*Expiry)(nil),                  // 12: miruvor.kv.v1.Expiry
-	(*Stale)(nil),                   // 13: miruvor.kv.v1.Stale
-	(*Record)(nil),                  // 14: miruvor.kv.v1.Record
-	(*GetRequest)(nil),              // 15: miruvor.kv.v1.GetRequest
-	(*GetResponse)(nil),             // 16: miruvor.kv.v1.GetResponse
-	(*PutRequest)(nil),              // 17: miruvor.kv.v1.PutRequest
-	(*PutResponse)(nil),             // 18: miruvor.kv.v1.PutResponse
-	(*DeleteRequest)(nil),           // 19: miruvor.kv.v1.DeleteRequest
-	(*DeleteResponse)(nil),          // 20: miruvor.kv.v1.DeleteResponse
-	(*IncrementRequest)(nil),        // 21: miruvor.kv.v1.IncrementRequest
-	(*IncrementResponse)(nil),       // 22: miruvor.kv.v1.IncrementResponse
-	(*IncrementFloatRequest)(nil),   // 23: miruvor.kv.v1.IncrementFloatRequest
-	(*IncrementFloatResponse)(nil),  // 24: miruvor.kv.v1.IncrementFloatResponse
-	(*AppendRequest)(nil),           // 25: miruvor.kv.v1.AppendRequest
-	(*AppendResponse)(nil),          // 26: miruvor.kv.v1.AppendResponse
-	(*SetRangeRequest)(nil),         // 27: miruvor.kv.v1.SetRangeRequest
-	(*SetRangeResponse)(nil),        // 28: miruvor.kv.v1.SetRangeResponse
-	(*ExpireRequest)(nil),           // 29: miruvor.kv.v1.ExpireRequest
-	(*ExpireResponse)(nil),          // 30: miruvor.kv.v1.ExpireResponse
-	(*BatchGetRequest)(nil),         // 31: miruvor.kv.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),        // 32: miruvor.kv.v1.BatchGetResponse
-	(*BatchGetAnswer)(nil),          // 33: miruvor.kv.v1.BatchGetAnswer
-	(*GenericWrite)(nil),            // 34: miruvor.kv.v1.GenericWrite
-	(*GenericResult)(nil),           // 35: miruvor.kv.v1.GenericResult
-	(*Write)(nil),                   // 36: miruvor.kv.v1.Write
-	(*WriteAnswer)(nil),             // 37: miruvor.kv.v1.WriteAnswer
-	(*BatchWriteRequest)(nil),       // 38: miruvor.kv.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),      // 39: miruvor.kv.v1.BatchWriteResponse
-	(*Compare)(nil),                 // 40: miruvor.kv.v1.Compare
-	(*RangeCondition)(nil),          // 41: miruvor.kv.v1.RangeCondition
-	(*KeyVersion)(nil),              // 42: miruvor.kv.v1.KeyVersion
-	(*TxnOp)(nil),                   // 43: miruvor.kv.v1.TxnOp
-	(*TxnRequest)(nil),              // 44: miruvor.kv.v1.TxnRequest
-	(*TxnAnswer)(nil),               // 45: miruvor.kv.v1.TxnAnswer
-	(*TxnResponse)(nil),             // 46: miruvor.kv.v1.TxnResponse
-	(*LargeTxnRequest)(nil),         // 47: miruvor.kv.v1.LargeTxnRequest
-	(*TxnPiece)(nil),                // 48: miruvor.kv.v1.TxnPiece
-	(*RangeCompare)(nil),            // 49: miruvor.kv.v1.RangeCompare
-	(*LargeTxnResponse)(nil),        // 50: miruvor.kv.v1.LargeTxnResponse
-	(*TxnAttempt)(nil),              // 51: miruvor.kv.v1.TxnAttempt
-	(*TxnPart)(nil),                 // 52: miruvor.kv.v1.TxnPart
-	(*TxnResult)(nil),               // 53: miruvor.kv.v1.TxnResult
-	(*TxnBranch)(nil),               // 54: miruvor.kv.v1.TxnBranch
-	(*TxnPrepareRequest)(nil),       // 55: miruvor.kv.v1.TxnPrepareRequest
-	(*TxnPrepareResponse)(nil),      // 56: miruvor.kv.v1.TxnPrepareResponse
-	(*TxnOthers)(nil),               // 57: miruvor.kv.v1.TxnOthers
-	(*TxnDecideRequest)(nil),        // 58: miruvor.kv.v1.TxnDecideRequest
-	(*TxnAbortRequest)(nil),         // 59: miruvor.kv.v1.TxnAbortRequest
-	(*TxnDecision)(nil),             // 60: miruvor.kv.v1.TxnDecision
-	(*TxnOutcome)(nil),              // 61: miruvor.kv.v1.TxnOutcome
-	(*TxnFinishRequest)(nil),        // 62: miruvor.kv.v1.TxnFinishRequest
-	(*TxnFinishResponse)(nil),       // 63: miruvor.kv.v1.TxnFinishResponse
-	(*TxnForgetRequest)(nil),        // 64: miruvor.kv.v1.TxnForgetRequest
-	(*TxnForgetResponse)(nil),       // 65: miruvor.kv.v1.TxnForgetResponse
-	(*TxnLock)(nil),                 // 66: miruvor.kv.v1.TxnLock
-	(*FetchRequest)(nil),            // 67: miruvor.kv.v1.FetchRequest
-	(*FetchResponse)(nil),           // 68: miruvor.kv.v1.FetchResponse
-	(*CountersRequest)(nil),         // 69: miruvor.kv.v1.CountersRequest
-	(*Removals)(nil),                // 70: miruvor.kv.v1.Removals
-	(*CountersResponse)(nil),        // 71: miruvor.kv.v1.CountersResponse
-	(*OpenTxnsRequest)(nil),         // 72: miruvor.kv.v1.OpenTxnsRequest
-	(*OpenTxnsResponse)(nil),        // 73: miruvor.kv.v1.OpenTxnsResponse
-	(*OpenTxn)(nil),                 // 74: miruvor.kv.v1.OpenTxn
-	(*Piece)(nil),                   // 75: miruvor.kv.v1.Piece
-	(*Element)(nil),                 // 76: miruvor.kv.v1.Element
-	(*DumpRequest)(nil),             // 77: miruvor.kv.v1.DumpRequest
-	(*DumpResponse)(nil),            // 78: miruvor.kv.v1.DumpResponse
-	(*LoadRequest)(nil),             // 79: miruvor.kv.v1.LoadRequest
-	(*LoadResponse)(nil),            // 80: miruvor.kv.v1.LoadResponse
-	(*BatchLoadRequest)(nil),        // 81: miruvor.kv.v1.BatchLoadRequest
-	(*BatchLoadResponse)(nil),       // 82: miruvor.kv.v1.BatchLoadResponse
-	(*BatchLoadAnswer)(nil),         // 83: miruvor.kv.v1.BatchLoadAnswer
-	(*FetchNodesRequest)(nil),       // 84: miruvor.kv.v1.FetchNodesRequest
-	(*FetchNodesResponse)(nil),      // 85: miruvor.kv.v1.FetchNodesResponse
-	(*CollectionNode)(nil),          // 86: miruvor.kv.v1.CollectionNode
-	(*WaitRequest)(nil),             // 87: miruvor.kv.v1.WaitRequest
-	(*WaitResponse)(nil),            // 88: miruvor.kv.v1.WaitResponse
-	(*ScanRequest)(nil),             // 89: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),            // 90: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),      // 91: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),     // 92: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),         // 93: miruvor.kv.v1.ScanPageRequest
-	(*EtcdScan)(nil),                // 94: miruvor.kv.v1.EtcdScan
-	(*EtcdPage)(nil),                // 95: miruvor.kv.v1.EtcdPage
-	(*Targets)(nil),                 // 96: miruvor.kv.v1.Targets
-	(*ScanPageResponse)(nil),        // 97: miruvor.kv.v1.ScanPageResponse
-	(*PageStamp)(nil),               // 98: miruvor.kv.v1.PageStamp
-	(*DeletePageRequest)(nil),       // 99: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),      // 100: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),            // 101: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),           // 102: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),          // 103: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),            // 104: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),         // 105: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),            // 106: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                  // 107: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),            // 108: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),         // 109: miruvor.kv.v1.FeedPageRequest
-	(*FeedFilter)(nil),              // 110: miruvor.kv.v1.FeedFilter
-	(*KeptValue)(nil),               // 111: miruvor.kv.v1.KeptValue
-	(*FeedPageResponse)(nil),        // 112: miruvor.kv.v1.FeedPageResponse
-	(*CreateSnapshotRequest)(nil),   // 113: miruvor.kv.v1.CreateSnapshotRequest
-	(*CreateSnapshotResponse)(nil),  // 114: miruvor.kv.v1.CreateSnapshotResponse
-	(*GetSnapshotRequest)(nil),      // 115: miruvor.kv.v1.GetSnapshotRequest
-	(*ScanSnapshotRequest)(nil),     // 116: miruvor.kv.v1.ScanSnapshotRequest
-	(*ReleaseSnapshotRequest)(nil),  // 117: miruvor.kv.v1.ReleaseSnapshotRequest
-	(*ReleaseSnapshotResponse)(nil), // 118: miruvor.kv.v1.ReleaseSnapshotResponse
-	(*CreateCutRequest)(nil),        // 119: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),       // 120: miruvor.kv.v1.CreateCutResponse
-	(*CutPosition)(nil),             // 121: miruvor.kv.v1.CutPosition
-	(*CutChangesRequest)(nil),       // 122: miruvor.kv.v1.CutChangesRequest
-	(*CutChangesResponse)(nil),      // 123: miruvor.kv.v1.CutChangesResponse
-	(*CollectionEdit)(nil),          // 124: miruvor.kv.v1.CollectionEdit
-	(*ScanCutRequest)(nil),          // 125: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),       // 126: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),      // 127: miruvor.kv.v1.ReleaseCutResponse
-	(*Mode)(nil),                    // 128: miruvor.kv.v1.Mode
-	(*LossSigns)(nil),               // 129: miruvor.kv.v1.LossSigns
-	(*SetModeRequest)(nil),          // 130: miruvor.kv.v1.SetModeRequest
-	(*SetModeResponse)(nil),         // 131: miruvor.kv.v1.SetModeResponse
-	(*Gate)(nil),                    // 132: miruvor.kv.v1.Gate
-	(*SetGateRequest)(nil),          // 133: miruvor.kv.v1.SetGateRequest
-	(*SetGateResponse)(nil),         // 134: miruvor.kv.v1.SetGateResponse
-	(*SetEtcdRequest)(nil),          // 135: miruvor.kv.v1.SetEtcdRequest
-	(*SetEtcdResponse)(nil),         // 136: miruvor.kv.v1.SetEtcdResponse
-	(*StandbyWriteRequest)(nil),     // 137: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyEditRequest)(nil),      // 138: miruvor.kv.v1.StandbyEditRequest
-	(*StandbyEditResponse)(nil),     // 139: miruvor.kv.v1.StandbyEditResponse
-	(*StandbyWriteResponse)(nil),    // 140: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),                // 141: miruvor.kv.v1.CutToken
-	(*SnapshotRange)(nil),           // 142: miruvor.kv.v1.SnapshotRange
-	(*CutPin)(nil),                  // 143: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),          // 144: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),         // 145: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),          // 146: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),           // 147: miruvor.kv.v1.PinGetRequest
-	(*EvictRequest)(nil),            // 148: miruvor.kv.v1.EvictRequest
-	(*SetFreezeRequest)(nil),        // 149: miruvor.kv.v1.SetFreezeRequest
-	(*SetFreezeResponse)(nil),       // 150: miruvor.kv.v1.SetFreezeResponse
-	(*EvictTarget)(nil),             // 151: miruvor.kv.v1.EvictTarget
-	(*ColdKeys)(nil),                // 152: miruvor.kv.v1.ColdKeys
-	(*EvictResponse)(nil),           // 153: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                 // 154: miruvor.kv.v1.Session
-	(*Target)(nil),                  // 155: miruvor.kv.v1.Target
-	(*Request)(nil),                 // 156: miruvor.kv.v1.Request
-	(*Response)(nil),                // 157: miruvor.kv.v1.Response
-	(*Wait)(nil),                    // 158: miruvor.kv.v1.Wait
-	(*PolicyNotice)(nil),            // 159: miruvor.kv.v1.PolicyNotice
-	(*Requests)(nil),                // 160: miruvor.kv.v1.Requests
-	(*Responses)(nil),               // 161: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),              // 162: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),             // 163: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),            // 164: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),             // 165: miruvor.kv.v1.PackedError
-	(*Successor)(nil),               // 166: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),        // 167: miruvor.meta.v1.HashRange
-	(*metapb.SpreadProgress)(nil),   // 168: miruvor.meta.v1.SpreadProgress
-	(*metapb.Epoch)(nil),            // 169: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 170: miruvor.meta.v1.Peer
+	(DraftForm)(0),                  // 2: miruvor.kv.v1.DraftForm
+	(ChangeKind)(0),                 // 3: miruvor.kv.v1.ChangeKind
+	(ChangeCause)(0),                // 4: miruvor.kv.v1.ChangeCause
+	(ModeKind)(0),                   // 5: miruvor.kv.v1.ModeKind
+	(GateKind)(0),                   // 6: miruvor.kv.v1.GateKind
+	(CutStep)(0),                    // 7: miruvor.kv.v1.CutStep
+	(FreezeStep)(0),                 // 8: miruvor.kv.v1.FreezeStep
+	(Kind)(0),                       // 9: miruvor.kv.v1.Kind
+	(Reason)(0),                     // 10: miruvor.kv.v1.Reason
+	(Wait_Cause)(0),                 // 11: miruvor.kv.v1.Wait.Cause
+	(*Condition)(nil),               // 12: miruvor.kv.v1.Condition
+	(*Expiry)(nil),                  // 13: miruvor.kv.v1.Expiry
+	(*Stale)(nil),                   // 14: miruvor.kv.v1.Stale
+	(*Record)(nil),                  // 15: miruvor.kv.v1.Record
+	(*GetRequest)(nil),              // 16: miruvor.kv.v1.GetRequest
+	(*GetResponse)(nil),             // 17: miruvor.kv.v1.GetResponse
+	(*PutRequest)(nil),              // 18: miruvor.kv.v1.PutRequest
+	(*PutResponse)(nil),             // 19: miruvor.kv.v1.PutResponse
+	(*DeleteRequest)(nil),           // 20: miruvor.kv.v1.DeleteRequest
+	(*DeleteResponse)(nil),          // 21: miruvor.kv.v1.DeleteResponse
+	(*IncrementRequest)(nil),        // 22: miruvor.kv.v1.IncrementRequest
+	(*IncrementResponse)(nil),       // 23: miruvor.kv.v1.IncrementResponse
+	(*IncrementFloatRequest)(nil),   // 24: miruvor.kv.v1.IncrementFloatRequest
+	(*IncrementFloatResponse)(nil),  // 25: miruvor.kv.v1.IncrementFloatResponse
+	(*AppendRequest)(nil),           // 26: miruvor.kv.v1.AppendRequest
+	(*AppendResponse)(nil),          // 27: miruvor.kv.v1.AppendResponse
+	(*SetRangeRequest)(nil),         // 28: miruvor.kv.v1.SetRangeRequest
+	(*SetRangeResponse)(nil),        // 29: miruvor.kv.v1.SetRangeResponse
+	(*ExpireRequest)(nil),           // 30: miruvor.kv.v1.ExpireRequest
+	(*ExpireResponse)(nil),          // 31: miruvor.kv.v1.ExpireResponse
+	(*BatchGetRequest)(nil),         // 32: miruvor.kv.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),        // 33: miruvor.kv.v1.BatchGetResponse
+	(*BatchGetAnswer)(nil),          // 34: miruvor.kv.v1.BatchGetAnswer
+	(*GenericWrite)(nil),            // 35: miruvor.kv.v1.GenericWrite
+	(*GenericResult)(nil),           // 36: miruvor.kv.v1.GenericResult
+	(*Write)(nil),                   // 37: miruvor.kv.v1.Write
+	(*WriteAnswer)(nil),             // 38: miruvor.kv.v1.WriteAnswer
+	(*BatchWriteRequest)(nil),       // 39: miruvor.kv.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),      // 40: miruvor.kv.v1.BatchWriteResponse
+	(*Compare)(nil),                 // 41: miruvor.kv.v1.Compare
+	(*RangeCondition)(nil),          // 42: miruvor.kv.v1.RangeCondition
+	(*KeyVersion)(nil),              // 43: miruvor.kv.v1.KeyVersion
+	(*TxnOp)(nil),                   // 44: miruvor.kv.v1.TxnOp
+	(*TxnRequest)(nil),              // 45: miruvor.kv.v1.TxnRequest
+	(*TxnAnswer)(nil),               // 46: miruvor.kv.v1.TxnAnswer
+	(*TxnResponse)(nil),             // 47: miruvor.kv.v1.TxnResponse
+	(*LargeTxnRequest)(nil),         // 48: miruvor.kv.v1.LargeTxnRequest
+	(*TxnPiece)(nil),                // 49: miruvor.kv.v1.TxnPiece
+	(*RangeCompare)(nil),            // 50: miruvor.kv.v1.RangeCompare
+	(*LargeTxnResponse)(nil),        // 51: miruvor.kv.v1.LargeTxnResponse
+	(*TxnAttempt)(nil),              // 52: miruvor.kv.v1.TxnAttempt
+	(*TxnPart)(nil),                 // 53: miruvor.kv.v1.TxnPart
+	(*TxnResult)(nil),               // 54: miruvor.kv.v1.TxnResult
+	(*TxnBranch)(nil),               // 55: miruvor.kv.v1.TxnBranch
+	(*TxnPrepareRequest)(nil),       // 56: miruvor.kv.v1.TxnPrepareRequest
+	(*TxnPrepareResponse)(nil),      // 57: miruvor.kv.v1.TxnPrepareResponse
+	(*TxnOthers)(nil),               // 58: miruvor.kv.v1.TxnOthers
+	(*TxnDecideRequest)(nil),        // 59: miruvor.kv.v1.TxnDecideRequest
+	(*TxnAbortRequest)(nil),         // 60: miruvor.kv.v1.TxnAbortRequest
+	(*TxnDecision)(nil),             // 61: miruvor.kv.v1.TxnDecision
+	(*TxnOutcome)(nil),              // 62: miruvor.kv.v1.TxnOutcome
+	(*TxnFinishRequest)(nil),        // 63: miruvor.kv.v1.TxnFinishRequest
+	(*TxnFinishResponse)(nil),       // 64: miruvor.kv.v1.TxnFinishResponse
+	(*TxnForgetRequest)(nil),        // 65: miruvor.kv.v1.TxnForgetRequest
+	(*TxnForgetResponse)(nil),       // 66: miruvor.kv.v1.TxnForgetResponse
+	(*TxnLock)(nil),                 // 67: miruvor.kv.v1.TxnLock
+	(*FetchRequest)(nil),            // 68: miruvor.kv.v1.FetchRequest
+	(*FetchResponse)(nil),           // 69: miruvor.kv.v1.FetchResponse
+	(*CountersRequest)(nil),         // 70: miruvor.kv.v1.CountersRequest
+	(*Removals)(nil),                // 71: miruvor.kv.v1.Removals
+	(*CountersResponse)(nil),        // 72: miruvor.kv.v1.CountersResponse
+	(*OpenTxnsRequest)(nil),         // 73: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),        // 74: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                 // 75: miruvor.kv.v1.OpenTxn
+	(*Piece)(nil),                   // 76: miruvor.kv.v1.Piece
+	(*Element)(nil),                 // 77: miruvor.kv.v1.Element
+	(*DumpRequest)(nil),             // 78: miruvor.kv.v1.DumpRequest
+	(*DumpResponse)(nil),            // 79: miruvor.kv.v1.DumpResponse
+	(*LoadRequest)(nil),             // 80: miruvor.kv.v1.LoadRequest
+	(*LoadResponse)(nil),            // 81: miruvor.kv.v1.LoadResponse
+	(*BatchLoadRequest)(nil),        // 82: miruvor.kv.v1.BatchLoadRequest
+	(*BatchLoadResponse)(nil),       // 83: miruvor.kv.v1.BatchLoadResponse
+	(*BatchLoadAnswer)(nil),         // 84: miruvor.kv.v1.BatchLoadAnswer
+	(*FetchNodesRequest)(nil),       // 85: miruvor.kv.v1.FetchNodesRequest
+	(*FetchNodesResponse)(nil),      // 86: miruvor.kv.v1.FetchNodesResponse
+	(*CollectionNode)(nil),          // 87: miruvor.kv.v1.CollectionNode
+	(*WaitRequest)(nil),             // 88: miruvor.kv.v1.WaitRequest
+	(*WaitResponse)(nil),            // 89: miruvor.kv.v1.WaitResponse
+	(*ScanRequest)(nil),             // 90: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),            // 91: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),      // 92: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),     // 93: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),         // 94: miruvor.kv.v1.ScanPageRequest
+	(*EtcdScan)(nil),                // 95: miruvor.kv.v1.EtcdScan
+	(*EtcdPage)(nil),                // 96: miruvor.kv.v1.EtcdPage
+	(*Targets)(nil),                 // 97: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),        // 98: miruvor.kv.v1.ScanPageResponse
+	(*PageStamp)(nil),               // 99: miruvor.kv.v1.PageStamp
+	(*DeletePageRequest)(nil),       // 100: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),      // 101: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),            // 102: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),           // 103: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),          // 104: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),            // 105: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),         // 106: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),            // 107: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                  // 108: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),            // 109: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),         // 110: miruvor.kv.v1.FeedPageRequest
+	(*FeedFilter)(nil),              // 111: miruvor.kv.v1.FeedFilter
+	(*KeptValue)(nil),               // 112: miruvor.kv.v1.KeptValue
+	(*FeedPageResponse)(nil),        // 113: miruvor.kv.v1.FeedPageResponse
+	(*CreateSnapshotRequest)(nil),   // 114: miruvor.kv.v1.CreateSnapshotRequest
+	(*CreateSnapshotResponse)(nil),  // 115: miruvor.kv.v1.CreateSnapshotResponse
+	(*GetSnapshotRequest)(nil),      // 116: miruvor.kv.v1.GetSnapshotRequest
+	(*ScanSnapshotRequest)(nil),     // 117: miruvor.kv.v1.ScanSnapshotRequest
+	(*ReleaseSnapshotRequest)(nil),  // 118: miruvor.kv.v1.ReleaseSnapshotRequest
+	(*ReleaseSnapshotResponse)(nil), // 119: miruvor.kv.v1.ReleaseSnapshotResponse
+	(*CreateCutRequest)(nil),        // 120: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),       // 121: miruvor.kv.v1.CreateCutResponse
+	(*CutPosition)(nil),             // 122: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),       // 123: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),      // 124: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),          // 125: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),          // 126: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),       // 127: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),      // 128: miruvor.kv.v1.ReleaseCutResponse
+	(*Mode)(nil),                    // 129: miruvor.kv.v1.Mode
+	(*LossSigns)(nil),               // 130: miruvor.kv.v1.LossSigns
+	(*SetModeRequest)(nil),          // 131: miruvor.kv.v1.SetModeRequest
+	(*SetModeResponse)(nil),         // 132: miruvor.kv.v1.SetModeResponse
+	(*Gate)(nil),                    // 133: miruvor.kv.v1.Gate
+	(*SetGateRequest)(nil),          // 134: miruvor.kv.v1.SetGateRequest
+	(*SetGateResponse)(nil),         // 135: miruvor.kv.v1.SetGateResponse
+	(*SetEtcdRequest)(nil),          // 136: miruvor.kv.v1.SetEtcdRequest
+	(*SetEtcdResponse)(nil),         // 137: miruvor.kv.v1.SetEtcdResponse
+	(*StandbyWriteRequest)(nil),     // 138: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyEditRequest)(nil),      // 139: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),     // 140: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),    // 141: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),                // 142: miruvor.kv.v1.CutToken
+	(*SnapshotRange)(nil),           // 143: miruvor.kv.v1.SnapshotRange
+	(*CutPin)(nil),                  // 144: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),          // 145: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),         // 146: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),          // 147: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),           // 148: miruvor.kv.v1.PinGetRequest
+	(*EvictRequest)(nil),            // 149: miruvor.kv.v1.EvictRequest
+	(*SetFreezeRequest)(nil),        // 150: miruvor.kv.v1.SetFreezeRequest
+	(*SetFreezeResponse)(nil),       // 151: miruvor.kv.v1.SetFreezeResponse
+	(*EvictTarget)(nil),             // 152: miruvor.kv.v1.EvictTarget
+	(*ColdKeys)(nil),                // 153: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),           // 154: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                 // 155: miruvor.kv.v1.Session
+	(*Target)(nil),                  // 156: miruvor.kv.v1.Target
+	(*Request)(nil),                 // 157: miruvor.kv.v1.Request
+	(*Response)(nil),                // 158: miruvor.kv.v1.Response
+	(*Wait)(nil),                    // 159: miruvor.kv.v1.Wait
+	(*PolicyNotice)(nil),            // 160: miruvor.kv.v1.PolicyNotice
+	(*Requests)(nil),                // 161: miruvor.kv.v1.Requests
+	(*Responses)(nil),               // 162: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),              // 163: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),             // 164: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),            // 165: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),             // 166: miruvor.kv.v1.PackedError
+	(*Successor)(nil),               // 167: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),        // 168: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),   // 169: miruvor.meta.v1.SpreadProgress
+	(*metapb.Epoch)(nil),            // 170: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 171: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	124, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
-	13,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	125, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	14,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
-	11,  // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
-	12,  // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	14,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
-	11,  // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
-	14,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
-	11,  // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
-	14,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
-	11,  // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
-	14,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
-	11,  // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
-	14,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
-	11,  // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
-	14,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
-	12,  // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	12,  // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
+	13,  // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	15,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
+	12,  // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
+	15,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
+	12,  // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
+	15,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
+	12,  // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
+	15,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
+	12,  // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
+	15,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
+	12,  // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
+	15,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
+	13,  // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
 	1,   // 18: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
-	11,  // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
-	14,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
-	13,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	33,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
-	16,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	163, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	11,  // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
-	12,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
-	14,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
-	17,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	19,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	21,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	23,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	25,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	27,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	29,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	34,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	163, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	18,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	20,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	22,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	24,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	26,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	28,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	30,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	35,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
-	36,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	37,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	11,  // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
-	41,  // 48: miruvor.kv.v1.Compare.range:type_name -> miruvor.kv.v1.RangeCondition
-	42,  // 49: miruvor.kv.v1.RangeCondition.records:type_name -> miruvor.kv.v1.KeyVersion
-	15,  // 50: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
-	36,  // 51: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
-	40,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
-	43,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
-	43,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	163, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	16,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
-	37,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
-	45,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	163, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
-	44,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
-	49,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
-	48,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
-	40,  // 63: miruvor.kv.v1.TxnPiece.absences:type_name -> miruvor.kv.v1.Compare
-	46,  // 64: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	44,  // 65: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	14,  // 66: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	53,  // 67: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	53,  // 68: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	167, // 69: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
-	51,  // 70: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	52,  // 71: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	54,  // 72: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	54,  // 73: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	51,  // 74: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	52,  // 75: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	57,  // 76: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	57,  // 77: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	51,  // 78: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	154, // 79: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	61,  // 80: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	66,  // 81: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	54,  // 82: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	51,  // 83: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	51,  // 84: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	51,  // 85: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	16,  // 86: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	96,  // 87: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
-	70,  // 88: miruvor.kv.v1.CountersResponse.removals:type_name -> miruvor.kv.v1.Removals
-	74,  // 89: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	51,  // 90: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	0,   // 91: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	76,  // 92: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	13,  // 93: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	75,  // 94: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	75,  // 95: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	12,  // 96: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	11,  // 97: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	79,  // 98: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	83,  // 99: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	80,  // 100: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	163, // 101: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	16,  // 102: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	86,  // 103: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	13,  // 104: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	14,  // 105: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	154, // 106: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	13,  // 107: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	96,  // 108: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	94,  // 109: miruvor.kv.v1.ScanPageRequest.etcd:type_name -> miruvor.kv.v1.EtcdScan
-	14,  // 110: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	124, // 111: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	108, // 112: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	98,  // 113: miruvor.kv.v1.ScanPageResponse.stamps:type_name -> miruvor.kv.v1.PageStamp
-	71,  // 114: miruvor.kv.v1.ScanPageResponse.counters:type_name -> miruvor.kv.v1.CountersResponse
-	95,  // 115: miruvor.kv.v1.ScanPageResponse.etcd:type_name -> miruvor.kv.v1.EtcdPage
-	107, // 116: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	104, // 117: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	101, // 118: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	106, // 119: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	102, // 120: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	163, // 121: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 122: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 123: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 124: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	108, // 125: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	167, // 126: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	111, // 127: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
-	110, // 128: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
-	108, // 129: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	89,  // 130: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	121, // 131: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	132, // 132: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	167, // 133: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	108, // 134: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	121, // 135: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	14,  // 136: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	124, // 137: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	108, // 138: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	89,  // 139: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	4,   // 140: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	129, // 141: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	128, // 142: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	128, // 143: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	129, // 144: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	5,   // 145: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
-	132, // 146: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	168, // 147: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
-	132, // 148: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	38,  // 149: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	79,  // 150: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	81,  // 151: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	138, // 152: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	12,  // 153: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	39,  // 154: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	80,  // 155: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	82,  // 156: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	139, // 157: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	143, // 158: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	142, // 159: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	167, // 160: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	6,   // 161: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	142, // 162: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	108, // 163: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	132, // 164: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	93,  // 165: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	121, // 166: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	15,  // 167: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	151, // 168: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	7,   // 169: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
-	152, // 170: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	169, // 171: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	155, // 172: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	15,  // 173: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	17,  // 174: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	19,  // 175: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	21,  // 176: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	93,  // 177: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	23,  // 178: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	25,  // 179: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	27,  // 180: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	29,  // 181: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	38,  // 182: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	99,  // 183: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	34,  // 184: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	44,  // 185: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	109, // 186: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	47,  // 187: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	55,  // 188: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	58,  // 189: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	62,  // 190: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	59,  // 191: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	64,  // 192: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	67,  // 193: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	72,  // 194: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	84,  // 195: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	87,  // 196: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	69,  // 197: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	144, // 198: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	146, // 199: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	147, // 200: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	130, // 201: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	133, // 202: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	148, // 203: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	149, // 204: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
-	154, // 205: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	158, // 206: miruvor.kv.v1.Response.waited:type_name -> miruvor.kv.v1.Wait
-	163, // 207: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	16,  // 208: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	18,  // 209: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	20,  // 210: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	22,  // 211: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	97,  // 212: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	24,  // 213: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	26,  // 214: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	28,  // 215: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	30,  // 216: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	39,  // 217: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	100, // 218: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	35,  // 219: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	46,  // 220: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	112, // 221: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	50,  // 222: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	56,  // 223: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	60,  // 224: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	63,  // 225: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	60,  // 226: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	65,  // 227: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	68,  // 228: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	73,  // 229: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	85,  // 230: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	88,  // 231: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	71,  // 232: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	145, // 233: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	97,  // 234: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	16,  // 235: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	128, // 236: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	134, // 237: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	153, // 238: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	150, // 239: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
-	159, // 240: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
-	10,  // 241: miruvor.kv.v1.Wait.cause:type_name -> miruvor.kv.v1.Wait.Cause
-	156, // 242: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	157, // 243: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	8,   // 244: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	9,   // 245: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	162, // 246: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	169, // 247: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	166, // 248: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	66,  // 249: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	132, // 250: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	165, // 251: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	163, // 252: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	167, // 253: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	169, // 254: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	170, // 255: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	15,  // 256: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	17,  // 257: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	19,  // 258: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	21,  // 259: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	23,  // 260: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	25,  // 261: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	27,  // 262: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	29,  // 263: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	31,  // 264: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	38,  // 265: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	44,  // 266: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	89,  // 267: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	91,  // 268: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	101, // 269: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	103, // 270: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	113, // 271: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	115, // 272: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	116, // 273: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	117, // 274: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	119, // 275: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	125, // 276: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	122, // 277: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	126, // 278: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	77,  // 279: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	79,  // 280: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	81,  // 281: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	130, // 282: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	137, // 283: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	133, // 284: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	135, // 285: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
-	160, // 286: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	160, // 287: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	16,  // 288: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	18,  // 289: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	20,  // 290: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	22,  // 291: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	24,  // 292: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	26,  // 293: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	28,  // 294: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	30,  // 295: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	32,  // 296: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	39,  // 297: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	46,  // 298: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	90,  // 299: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	92,  // 300: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	102, // 301: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	105, // 302: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	114, // 303: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	32,  // 304: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	90,  // 305: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	118, // 306: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	120, // 307: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	90,  // 308: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	123, // 309: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	127, // 310: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	78,  // 311: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	80,  // 312: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	82,  // 313: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	131, // 314: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	140, // 315: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	134, // 316: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	136, // 317: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
-	161, // 318: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	161, // 319: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	288, // [288:320] is the sub-list for method output_type
-	256, // [256:288] is the sub-list for method input_type
-	256, // [256:256] is the sub-list for extension type_name
-	256, // [256:256] is the sub-list for extension extendee
-	0,   // [0:256] is the sub-list for field type_name
+	12,  // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
+	15,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
+	14,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	34,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
+	17,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
+	164, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	12,  // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	13,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	15,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	18,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	20,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	22,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	24,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	26,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	28,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	30,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	35,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	164, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	19,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	21,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	23,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	25,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	27,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	29,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	31,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	36,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	37,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	38,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	12,  // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
+	42,  // 48: miruvor.kv.v1.Compare.range:type_name -> miruvor.kv.v1.RangeCondition
+	43,  // 49: miruvor.kv.v1.RangeCondition.records:type_name -> miruvor.kv.v1.KeyVersion
+	16,  // 50: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	37,  // 51: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	41,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	44,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	44,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	164, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	17,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	38,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	46,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	164, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
+	45,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
+	50,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
+	49,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
+	41,  // 63: miruvor.kv.v1.TxnPiece.absences:type_name -> miruvor.kv.v1.Compare
+	2,   // 64: miruvor.kv.v1.TxnPiece.draft:type_name -> miruvor.kv.v1.DraftForm
+	47,  // 65: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	45,  // 66: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	15,  // 67: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	54,  // 68: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	54,  // 69: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	168, // 70: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
+	52,  // 71: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	53,  // 72: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	55,  // 73: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	55,  // 74: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	52,  // 75: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	53,  // 76: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	58,  // 77: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	58,  // 78: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	52,  // 79: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	155, // 80: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	62,  // 81: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	67,  // 82: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	55,  // 83: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	52,  // 84: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	52,  // 85: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	52,  // 86: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	17,  // 87: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	97,  // 88: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
+	71,  // 89: miruvor.kv.v1.CountersResponse.removals:type_name -> miruvor.kv.v1.Removals
+	75,  // 90: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	52,  // 91: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	0,   // 92: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
+	77,  // 93: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	14,  // 94: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	76,  // 95: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	76,  // 96: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	13,  // 97: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	12,  // 98: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	80,  // 99: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	84,  // 100: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	81,  // 101: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	164, // 102: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	17,  // 103: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	87,  // 104: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	14,  // 105: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	15,  // 106: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	155, // 107: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	14,  // 108: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	97,  // 109: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	95,  // 110: miruvor.kv.v1.ScanPageRequest.etcd:type_name -> miruvor.kv.v1.EtcdScan
+	15,  // 111: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	125, // 112: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	109, // 113: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	99,  // 114: miruvor.kv.v1.ScanPageResponse.stamps:type_name -> miruvor.kv.v1.PageStamp
+	72,  // 115: miruvor.kv.v1.ScanPageResponse.counters:type_name -> miruvor.kv.v1.CountersResponse
+	96,  // 116: miruvor.kv.v1.ScanPageResponse.etcd:type_name -> miruvor.kv.v1.EtcdPage
+	108, // 117: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	105, // 118: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	102, // 119: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	107, // 120: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	103, // 121: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	164, // 122: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	3,   // 123: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	4,   // 124: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 125: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	109, // 126: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	168, // 127: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	112, // 128: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
+	111, // 129: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
+	109, // 130: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	90,  // 131: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	122, // 132: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	133, // 133: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	168, // 134: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	109, // 135: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	122, // 136: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	15,  // 137: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	125, // 138: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	109, // 139: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	90,  // 140: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	5,   // 141: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	130, // 142: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	129, // 143: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	129, // 144: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	130, // 145: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	6,   // 146: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
+	133, // 147: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	169, // 148: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	133, // 149: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	39,  // 150: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	80,  // 151: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	82,  // 152: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	139, // 153: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	13,  // 154: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	40,  // 155: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	81,  // 156: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	83,  // 157: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	140, // 158: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	144, // 159: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	143, // 160: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	168, // 161: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	7,   // 162: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	143, // 163: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	109, // 164: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	133, // 165: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	94,  // 166: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	122, // 167: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	16,  // 168: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	152, // 169: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	8,   // 170: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
+	153, // 171: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	170, // 172: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	156, // 173: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	16,  // 174: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	18,  // 175: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	20,  // 176: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	22,  // 177: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	94,  // 178: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	24,  // 179: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	26,  // 180: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	28,  // 181: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	30,  // 182: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	39,  // 183: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	100, // 184: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	35,  // 185: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	45,  // 186: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	110, // 187: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	48,  // 188: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	56,  // 189: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	59,  // 190: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	63,  // 191: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	60,  // 192: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	65,  // 193: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	68,  // 194: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	73,  // 195: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	85,  // 196: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	88,  // 197: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	70,  // 198: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	145, // 199: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	147, // 200: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	148, // 201: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	131, // 202: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	134, // 203: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	149, // 204: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	150, // 205: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
+	155, // 206: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	159, // 207: miruvor.kv.v1.Response.waited:type_name -> miruvor.kv.v1.Wait
+	164, // 208: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	17,  // 209: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	19,  // 210: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	21,  // 211: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	23,  // 212: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	98,  // 213: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	25,  // 214: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	27,  // 215: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	29,  // 216: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	31,  // 217: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	40,  // 218: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	101, // 219: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	36,  // 220: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	47,  // 221: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	113, // 222: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	51,  // 223: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	57,  // 224: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	61,  // 225: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	64,  // 226: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	61,  // 227: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	66,  // 228: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	69,  // 229: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	74,  // 230: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	86,  // 231: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	89,  // 232: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	72,  // 233: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	146, // 234: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	98,  // 235: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	17,  // 236: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	129, // 237: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	135, // 238: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	154, // 239: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	151, // 240: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
+	160, // 241: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	11,  // 242: miruvor.kv.v1.Wait.cause:type_name -> miruvor.kv.v1.Wait.Cause
+	157, // 243: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	158, // 244: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	9,   // 245: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	10,  // 246: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	163, // 247: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	170, // 248: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	167, // 249: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	67,  // 250: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	133, // 251: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	166, // 252: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	164, // 253: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	168, // 254: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	170, // 255: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	171, // 256: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	16,  // 257: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	18,  // 258: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	20,  // 259: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	22,  // 260: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	24,  // 261: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	26,  // 262: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	28,  // 263: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	30,  // 264: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	32,  // 265: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	39,  // 266: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	45,  // 267: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	90,  // 268: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	92,  // 269: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	102, // 270: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	104, // 271: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	114, // 272: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	116, // 273: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	117, // 274: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	118, // 275: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	120, // 276: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	126, // 277: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	123, // 278: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	127, // 279: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	78,  // 280: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	80,  // 281: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	82,  // 282: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	131, // 283: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	138, // 284: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	134, // 285: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	136, // 286: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
+	161, // 287: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	161, // 288: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	17,  // 289: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	19,  // 290: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	21,  // 291: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	23,  // 292: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	25,  // 293: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	27,  // 294: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	29,  // 295: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	31,  // 296: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	33,  // 297: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	40,  // 298: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	47,  // 299: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	91,  // 300: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	93,  // 301: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	103, // 302: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	106, // 303: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	115, // 304: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	33,  // 305: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	91,  // 306: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	119, // 307: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	121, // 308: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	91,  // 309: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	124, // 310: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	128, // 311: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	79,  // 312: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	81,  // 313: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	83,  // 314: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	132, // 315: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	141, // 316: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	135, // 317: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	137, // 318: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
+	162, // 319: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	162, // 320: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	289, // [289:321] is the sub-list for method output_type
+	257, // [257:289] is the sub-list for method input_type
+	257, // [257:257] is the sub-list for extension type_name
+	257, // [257:257] is the sub-list for extension extendee
+	0,   // [0:257] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -15712,7 +15780,7 @@ func file_kvpb_kv_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
-			NumEnums:      11,
+			NumEnums:      12,
 			NumMessages:   156,
 			NumExtensions: 0,
 			NumServices:   2,

@@ -3267,13 +3267,8 @@ func (m *TxnPiece) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.OfString {
-		i--
-		if m.OfString {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
+	if m.Draft != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Draft))
 		i--
 		dAtA[i] = 0x48
 	}
@@ -14575,8 +14570,8 @@ func (m *TxnPiece) SizeVT() (n int) {
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
-	if m.OfString {
-		n += 2
+	if m.Draft != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Draft))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -25946,9 +25941,9 @@ func (m *TxnPiece) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field OfString", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Draft", wireType)
 			}
-			var v int
+			m.Draft = 0
 			for shift := uint(0); ; shift += 7 {
 				if shift >= 64 {
 					return protohelpers.ErrIntOverflow
@@ -25958,12 +25953,11 @@ func (m *TxnPiece) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				}
 				b := dAtA[iNdEx]
 				iNdEx++
-				v |= int(b&0x7F) << shift
+				m.Draft |= DraftForm(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
 			}
-			m.OfString = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -61,55 +61,6 @@ func NewBitmap(value []byte, pause func() error) (result Result, err error) {
 	return result, err
 }
 
-// Draft is a bitmap that a commit in pieces builds before any key holds it (C45). Its nodes are stored like those of
-// any collection.
-type Draft struct {
-	// ID is the ID of the collection. See [DraftID].
-	ID   uint64
-	Head []byte
-	// NodeBytes is the sum of [NodeBytes] over its nodes.
-	NodeBytes uint64
-}
-
-const (
-	// draftBit is in no version, so the ID of a draft differs from that of any other collection.
-	draftBit = 1 << 63
-	// commandBits holds the position of any command in its log entry.
-	commandBits = 20
-)
-
-// DraftID returns the ID of the [Draft] that the command at this position of a log entry begins.
-func DraftID(index uint64, position uint32) uint64 {
-	return draftBit | index<<commandBits | uint64(position)
-}
-
-// IsDraftID reports whether the collection with this ID has begun as a [Draft].
-func IsDraftID(id uint64) bool { return id&draftBit != 0 }
-
-// Append returns the result of adding data to the end of the string. It does not change d. The result has no reply.
-func (d *Draft) Append(nodes Nodes, data []byte) (result Result, err error) {
-	c := &call{typ: Bitmap, exists: d.Head != nil}
-	if c.exists {
-		err = c.open(d.Head, nodes, &treeLimits)
-	} else {
-		c.tree, err = tree.Open(nil, nil, &treeLimits)
-	}
-	if err != nil {
-		return result, err
-	}
-	defer c.tree.Close()
-	err = tree.Guard(func() error {
-		all := &pages{tree: c.tree, length: &c.counters[bitmapLength]}
-		all.write(Patch{all.size(), data})
-		return nil
-	})
-	if err == nil {
-		result.Work = c.work()
-		c.commit(&result, c.exists)
-	}
-	return result, err
-}
-
 // NeedsBitmaps reports whether a valid op needs past.Bitmaps.
 func (op *Op) NeedsBitmaps() bool {
 	if op.Code == Load {
@@ -138,6 +89,9 @@ func (c *call) runOnBitmap(op *Op, s *Stored) error {
 		for at, part := range shorter.parts(0, shorter.length) {
 			all.write(Patch{at, part})
 		}
+	}
+	if s.Edit != nil {
+		all.writeDraft(s.Edit)
 	}
 	if err := table[op.Code].run(c, op); err != nil {
 		return err

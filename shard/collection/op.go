@@ -102,8 +102,23 @@ func AppendOp(b []byte, op *Op) []byte {
 // *Refusal.
 func ParseOp(b []byte) (Op, error) {
 	d := decoder{rest: b}
+	op := d.opBeforeArgs()
+	op.Args = d.words()
+	if !d.done() {
+		return Op{}, invalid("the op is malformed")
+	}
+	if err := op.Validate(); err != nil {
+		return Op{}, err
+	}
+	return op, nil
+}
+
+func (d *decoder) opBeforeArgs() Op {
 	op := Op{Code: Code(d.byte())}
 	flags := d.number()
+	if flags > math.MaxUint32 {
+		d.fail()
+	}
 	op.Flags = uint32(flags)
 	op.Time = d.number()
 	op.Seed = d.number()
@@ -113,14 +128,7 @@ func ParseOp(b []byte) (Op, error) {
 	for i := range op.Ints {
 		op.Ints[i] = d.signed()
 	}
-	op.Args = d.words()
-	if !d.done() || flags > math.MaxUint32 {
-		return Op{}, invalid("the op is malformed")
-	}
-	if err := op.Validate(); err != nil {
-		return Op{}, err
-	}
-	return op, nil
+	return op
 }
 
 // CodeOf returns the code of an encoded op. For empty input it returns 0, which is not a valid code.

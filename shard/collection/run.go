@@ -32,6 +32,8 @@ type Stored struct {
 	longReplyBytes int
 	// WantsEdit asks Run to report in Result.Edit which elements the op has changed.
 	WantsEdit bool
+	// Edit is the draft with the data of the op, which must be its [Draft.ShortOp].
+	Edit *Draft
 	// Level is the shard's feature level, on which a few ops depend (L3). Zero means the newest.
 	Level level.Level
 }
@@ -162,6 +164,9 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	result := Result{Reply: c.reply.Reply(), Work: c.work()}
 	if c.tree.Changed() || c.header != before || op.Code == Load {
 		c.commit(&result, s.Exists)
+	}
+	if s.Edit != nil {
+		deferFreedValues(&result.Changes)
 	}
 	if tracks && result.Effect == Updated {
 		result.Edit = c.encodeEdit(before, entriesBefore)

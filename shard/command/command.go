@@ -151,7 +151,7 @@ type Command struct {
 	// Watched holds the comparisons with a [Condition.Absence] of the transaction that a last TxnPiece completes. Only
 	// the leader needs them, so the field is not encoded in log entries.
 	Watched *[]Command
-	// Draft takes the place of the Value of a Put whose long string the pieces of its transaction have already written.
+	// Draft has the value of a Put, or the data of an op, which the pieces of its transaction have already written.
 	// Only [Joined.Parse] sets it.
 	Draft *collection.Draft
 }

@@ -53,7 +53,7 @@ func (c *Command) Level() level.Level {
 	if c.IsLongPut() {
 		needed = max(needed, past.LongStrings)
 	}
-	if c.isPieceOfString() {
+	if c.isPieceOfDraft() {
 		needed = max(needed, level.StringDrafts)
 	}
 	if c.Kind == Collection || c.Kind == CollectionRead {

@@ -19,23 +19,24 @@ type Piece struct {
 	ID     uint64
 	Number int
 	Last   bool
-	// OfString says that Data has only bytes of the value of a long Put, whose other bytes are in such pieces too (C45).
-	OfString bool
-	Data     []byte
+	// Draft, if set, says that Data has only bytes of one Command.Value, whose other bytes are in such pieces too (C45).
+	Draft collection.DraftForm
+	Data  []byte
 }
 
 const (
 	pieceFlagsAt   = 8
 	pieceHeadBytes = pieceFlagsAt + 1
 
-	lastPieceBit   = 1
-	stringPieceBit = 2
+	lastPieceBit = 1
+	// The flags have Piece.Draft above that bit.
+	draftFormShift = 1
 )
 
 // Command returns the TxnPiece for p.
 func (p Piece) Command(key []byte) Command {
 	value := binary.LittleEndian.AppendUint64(make([]byte, 0, pieceHeadBytes+len(p.Data)), p.ID)
-	value = append(value, bitIf(p.Last, lastPieceBit)|bitIf(p.OfString, stringPieceBit))
+	value = append(value, bitIf(p.Last, lastPieceBit)|byte(p.Draft)<<draftFormShift)
 	return Command{Kind: TxnPiece, Key: key, Number: int64(p.Number), Value: append(value, p.Data...)}
 }
 
@@ -43,18 +44,18 @@ func (p Piece) Command(key []byte) Command {
 func (c *Command) Piece() Piece {
 	return Piece{
 		ID: binary.LittleEndian.Uint64(c.Value), Number: int(c.Number), Data: c.Value[pieceHeadBytes:],
-		Last: c.Value[pieceFlagsAt]&lastPieceBit != 0, OfString: c.isPieceOfString(),
+		Last: c.Value[pieceFlagsAt]&lastPieceBit != 0, Draft: collection.DraftForm(c.Value[pieceFlagsAt] >> draftFormShift),
 	}
 }
 
-func (c *Command) isPieceOfString() bool {
-	return c.Kind == TxnPiece && len(c.Value) >= pieceHeadBytes && c.Value[pieceFlagsAt]&stringPieceBit != 0
+func (c *Command) isPieceOfDraft() bool {
+	return c.Kind == TxnPiece && len(c.Value) >= pieceHeadBytes && c.Piece().Draft != collection.NoDraft
 }
 
-// ClearOfString clears Piece.OfString, if c is a TxnPiece. The pieces still join to the same transaction.
-func (c *Command) ClearOfString() {
-	if c.isPieceOfString() {
-		c.Value[pieceFlagsAt] &^= stringPieceBit
+// ClearDraft clears Piece.Draft, if c is a TxnPiece. The pieces still join to the same transaction.
+func (c *Command) ClearDraft() {
+	if c.isPieceOfDraft() {
+		c.Value[pieceFlagsAt] &= lastPieceBit
 	}
 }
 
@@ -64,8 +65,8 @@ func (c *Command) checkPiece() error {
 		return errors.New("a piece of a transaction takes no condition or epoch, and returns nothing")
 	case len(c.Value) < pieceHeadBytes || c.Number < 0 || c.Number >= maxPieces:
 		return fmt.Errorf("a piece of a transaction needs an ID, and a number below %d", maxPieces)
-	case c.isPieceOfString() && (c.Piece().Last || len(c.Value) > MaxEntryBytes):
-		return fmt.Errorf("a piece of a string has at most %d bytes, and is not the last of its transaction", MaxEntryBytes)
+	case c.isPieceOfDraft() && (!c.Piece().Draft.IsValid() || c.Piece().Last || len(c.Value) > MaxEntryBytes):
+		return fmt.Errorf("a piece of a draft has a known form and at most %d bytes, and is not the last of its transaction", MaxEntryBytes)
 	}
 	return CheckKey(c.Key)
 }
@@ -73,19 +74,36 @@ func (c *Command) checkPiece() error {
 // BeginPieced begins the encoding of a transaction in pieces. Command.AppendTo continues it.
 func BeginPieced(atomic bool) []byte { return []byte{bitIf(atomic, 1)} }
 
-// AroundValue returns the encoding of a Put before and after the bytes of its value.
-func (c *Command) AroundValue() (before, after []byte) {
-	empty := *c
-	empty.Value = nil
-	encoded := empty.AppendTo(nil)
-	at := len(appendBytes([]byte{byte(c.Kind), c.flags()}, c.Key))
-	return binary.AppendUvarint(encoded[:at:at], uint64(len(c.Value))), encoded[at+1:]
+// DraftForm returns the kind of draft that the Value of a write is worth in a commit in pieces.
+func (c *Command) DraftForm() collection.DraftForm {
+	switch {
+	case c.IsLongPut():
+		return collection.BitmapDraft
+	case c.Kind == Put && len(c.Value) >= collection.MinDraftBytes && len(c.Value) <= MaxValue:
+		return collection.ChunksDraft
+	case c.Kind == Collection && collection.IsLargeEdit(c.Value):
+		return collection.EditDraft
+	}
+	return collection.NoDraft
 }
 
-// Joined is the encoding of a transaction, put together from its pieces. A Put whose value has become a
+// AroundValue returns the encoding of a write before and after the bytes of its Value.
+func (c *Command) AroundValue() (before, after []byte) {
+	short := *c
+	short.Value = nil
+	empty := short.AppendTo(nil)
+	short.Value = []byte{0}
+	at := 0
+	for other := short.AppendTo(nil); empty[at] == other[at]; { // They first differ in the value's length.
+		at++
+	}
+	return binary.AppendUvarint(empty[:at:at], uint64(len(c.Value))), empty[at+1:]
+}
+
+// Joined is the encoding of a transaction, put together from its pieces. A write whose value has become a
 // [collection.Draft] has an empty value in it.
 type Joined struct {
-	// Data gets the pieces without Piece.OfString appended, in order.
+	// Data gets the pieces without Piece.Draft appended, in order.
 	Data   []byte
 	drafts []joinedDraft
 }
@@ -96,11 +114,10 @@ type joinedDraft struct {
 }
 
 // AddDraft takes the place of appending the pieces that have built the draft. It returns false unless they are
-// exactly one long value.
+// exactly one value.
 func (j *Joined) AddDraft(d *collection.Draft) bool {
-	length := collection.BitmapLen(d.Head)
-	before, announced := bytes.CutSuffix(j.Data, binary.AppendUvarint(nil, uint64(length)))
-	if !announced || !isLongString(length) {
+	before, announced := bytes.CutSuffix(j.Data, binary.AppendUvarint(nil, uint64(d.Bytes)))
+	if !announced || !d.IsUsable() {
 		return false
 	}
 	j.drafts = append(j.drafts, joinedDraft{draft: d, at: len(before)})
@@ -131,17 +148,28 @@ func (j *Joined) Parse(hash partition.Hash) (Command, error) {
 		part := &c.Writes[i]
 		d.command(part)
 		for ; len(drafts) > 0 && drafts[0].at < len(j.Data)-len(d.rest); drafts = drafts[1:] {
-			if part.Kind != Put || len(part.Value) > 0 || part.Draft != nil {
-				return Command{}, fmt.Errorf("%w: part %d has a long string that is not the value of a put", ErrMalformed, i)
+			if !part.takeDraft(drafts[0].draft) {
+				return Command{}, fmt.Errorf("%w: part %d has a draft that is not its value", ErrMalformed, i)
 			}
-			part.Draft = drafts[0].draft
 		}
 	}
 	_, err := c.checkParts(true)
 	return c, errors.Join(d.err, err)
 }
 
-// IsLongPut reports whether c puts a string that only a transaction in pieces can hold (C44).
-func (c *Command) IsLongPut() bool { return c.Kind == Put && isLongString(len(c.Value)) }
+func (c *Command) takeDraft(d *collection.Draft) bool {
+	if len(c.Value) > 0 || c.Draft != nil {
+		return false
+	}
+	c.Draft = d
+	if d.Form.IsEdit() {
+		c.Value = d.ShortOp()
+		return c.Kind == Collection
+	}
+	return c.Kind == Put
+}
 
-func isLongString(length int) bool { return length > MaxValue && length <= collection.MaxLongString }
+// IsLongPut reports whether c puts a string that only a transaction in pieces can hold (C44).
+func (c *Command) IsLongPut() bool {
+	return c.Kind == Put && len(c.Value) > MaxValue && len(c.Value) <= collection.MaxLongString
+}

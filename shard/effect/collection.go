@@ -27,7 +27,7 @@ type OpChange struct {
 	Edit []byte
 	// From is the source key of a rename. It is nil for any other op.
 	From []byte
-	// Draft is set if a Put gives the key a bitmap whose nodes are already stored (C45).
+	// Draft is set if the write links nodes that are already stored (C45).
 	Draft *collection.Draft
 	// Work is the op's cost, measured in bytes. It counts towards the limit of the enclosing batch or transaction
 	// (C11).
@@ -47,6 +47,9 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 	}
 	if op.Code == collection.Rename {
 		return e.rename(c, &op, stored, out)
+	}
+	if c.Draft != nil && !canLink(c.Draft, &op, before) {
+		return e.writeWholeOp(*c, before, stored, out)
 	}
 	if op.Code.OnString() && op.EditsText(before.StoredType()) {
 		return e.editByOp(c, &op, before, stored, out)
@@ -72,6 +75,9 @@ func (e *Evaluator) writeTree(c *command.Command, op *collection.Op, before, sto
 	}
 	change := changeOf(c, &result, before)
 	change.Replaced, change.Op.NowMs = stored, e.Store.Now()
+	if c.Draft != nil {
+		change.Record.Collection, change.Op.Draft = c.Draft.Owner, c.Draft
+	}
 	written := len(result.Body)
 	for i := range result.Written {
 		written += len(result.Written[i].Data)
@@ -156,7 +162,7 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 // expiry by e.Store.Now, never by the timestamp in the op. Otherwise an op with an older timestamp would revive an
 // expired key (C5).
 func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
-	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, Level: e.Store.Level(), Large: e.Large}
+	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, Level: e.Store.Level(), Large: e.Large, Edit: c.Draft}
 	if r != nil {
 		s.Exists, s.Type, s.Body = true, r.Type, r.Value
 	}

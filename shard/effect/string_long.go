@@ -31,10 +31,30 @@ func (e *Evaluator) storeAsBitmap(c *Change) error {
 	return err
 }
 
-// storeDraft is like storeAsBitmap, for a bitmap that the pieces of the transaction have built.
+// storeDraft is like storeAsBitmap, for a string whose nodes the pieces of the transaction have written.
 func storeDraft(c *Change, d *collection.Draft) {
 	c.Record.Type, c.Record.Collection, c.Record.Value = collection.Bitmap, d.ID, d.Head
+	if d.Form == collection.ChunksDraft {
+		c.Record.Type = collection.Chunked
+	}
 	c.Op = &OpChange{Created: true, Draft: d}
+}
+
+// canLink reports whether the pages of an edit are stored under the bitmap that its op changes or creates.
+func canLink(d *collection.Draft, op *collection.Op, before *keys.Record) bool {
+	if before.StoredType() == collection.Bitmap {
+		return before.Collection == d.Owner
+	}
+	return d.Owner == d.ID && !op.EditsText(before.StoredType())
+}
+
+// writeWholeOp executes an edit as if it had no draft, which then becomes garbage.
+func (e *Evaluator) writeWholeOp(c command.Command, before, stored *keys.Record, out *Outcome) (err error) {
+	if c.Value, err = c.Draft.WholeOp(e.Store.Nodes(c.Key, &keys.Record{Collection: c.Draft.Owner}, nil)); err != nil {
+		return err
+	}
+	c.Draft = nil
+	return e.writeOp(&c, before, stored, out)
 }
 
 // assembleBitmap returns a bitmap as one record, if a job may read it whole. Otherwise it returns r.

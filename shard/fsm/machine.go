@@ -67,6 +67,8 @@ type Machine struct {
 	txns     txns
 	uploads  []upload
 	journal  journal
+	// draftedPages counts the pages that the current entry has written for edits (C45).
+	draftedPages uint32
 	// timeline differs from storedTimeline until the next Flush.
 	timeline, storedTimeline *Timeline
 	// evaluator runs commands on the machine's records. It also adds up their cost, which is limited for each log
@@ -300,7 +302,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		}
 	}
 	m.sessions.writes, m.sessions.level = h.Count, m.state.Level
-	m.evaluator.Work, m.bytesReturned, m.overlay.keptBytes = 0, 0, 0
+	m.evaluator.Work, m.bytesReturned, m.overlay.keptBytes, m.draftedPages = 0, 0, 0, 0
 	if err == nil {
 		if h.ColdStart && m.state.Level >= level.ColdStarts {
 			m.startCold(h)
@@ -354,7 +356,9 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	m.extendAncestry(h.HistoryID, before)
 	m.sessions.finishEntry(m.state.Time)
 	m.dropLapsedAborts()
-	m.dropLapsedUploads()
+	if err := m.dropLapsedUploads(); err != nil {
+		return err
+	}
 	// If this replica proposed the entry, check that each proposal had a command. Commands are missing only if memory
 	// corruption has damaged the entry, so that decoding stopped early. Even then the replicas do not diverge,
 	// because they all stop at the same command.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/etcd"
 )
@@ -41,15 +42,26 @@ func (r *recorder) playDividedDeletion() {
 }
 
 func (r *recorder) playStringDraft() {
-	long := put("drafted string", filler(command.MaxValue+1))
-	before, after := long.AroundValue()
+	edit := func(code collection.Code, at int64) command.Command {
+		return op("drafted string", code, 0, []int64{at}, filler(collection.MinDraftBytes))
+	}
+	r.sendDrafted(put("drafted string", filler(command.MaxValue+1)))
+	r.sendDrafted(edit(collection.Append, command.MaxValue+1))
+	r.sendDrafted(edit(collection.SetRange, command.MaxValue))
+	r.sendDrafted(guarded(edit(collection.SetRange, command.MaxValue), command.Condition{Guard: command.IfAbsent}))
+	r.sendDrafted(put("drafted string", filler(collection.MinDraftBytes)))
+	r.sendDrafted(edit(collection.SetRange, command.MaxValue))
+}
+
+func (r *recorder) sendDrafted(c command.Command) {
+	before, after := c.AroundValue()
 	pieces := []command.Piece{{Data: append(command.BeginPieced(true), before...)}}
-	for data := range slices.Chunk(long.Value, command.MaxEntryBytes/2) {
-		pieces = append(pieces, command.Piece{OfString: true, Data: data})
+	for data := range slices.Chunk(c.Value, command.MaxEntryBytes/2) {
+		pieces = append(pieces, command.Piece{Draft: c.DraftForm(), Data: data})
 	}
 	id := r.nextID()
 	for number, piece := range append(pieces, command.Piece{Last: true, Data: after}) {
 		piece.ID, piece.Number = id, number
-		r.send(piece.Command(long.Key))
+		r.send(piece.Command(c.Key))
 	}
 }

@@ -15,7 +15,7 @@ import (
 //
 // Stored pieces are only bytes: they lock nothing, take no version, and no reader sees them. The last piece joins
 // them and runs the transaction like any LargeTxn, in one entry and so in one batch of the engine. Whatever happens
-// to the pieces before that, the transaction is applied whole or not at all. The pieces of a long string are not
+// to the pieces before that, the transaction is applied whole or not at all. The pieces of a large value are not
 // stored, but build a [draft].
 //
 // Machine.uploads follows from the stored pieces alone, so a restart, a snapshot and a split give the same list, in
@@ -66,18 +66,17 @@ func (m *Machine) applyPiece(c *command.Command) (effect.Outcome, error) {
 	case p.Number != u.pieces:
 		return effect.Outcome{Else: true}, nil
 	case u.bytes+len(p.Data) > command.MaxPiecedBytes:
-		m.dropUpload(u)
-		return effect.Outcome{Refusal: effect.TxnTooLarge}, nil
+		return effect.Outcome{Refusal: effect.TxnTooLarge}, m.dropUpload(u)
 	case p.Last:
 		out, err := m.runUpload(u, p.Data, c.FreezeID)
-		if !isRetried(out.Refusal) {
-			m.dropUpload(u)
+		if err != nil || isRetried(out.Refusal) {
+			return out, err
 		}
-		return out, err
+		return out, m.dropUpload(u)
 	case u.pieces == 0 && len(m.uploads) >= maxUploads:
 		return effect.Outcome{Refusal: effect.TxnsFull}, nil
-	case p.OfString:
-		return effect.Outcome{Applied: true}, m.extendDraft(u, c.Key, p.Data)
+	case m.mayDraft(p.Draft):
+		return m.extendDraft(u, c.Key, p)
 	}
 	m.trees.add(treeChange{key: keys.PieceKey(u.hash, u.id, u.pieces), data: keys.AppendNode(nil, m.state.Time, p.Data)})
 	m.setUpload(u.with(p.Data, m.state.Time))
@@ -93,7 +92,7 @@ func (m *Machine) runUpload(u upload, last []byte, freezeID uint64) (effect.Outc
 	joined := command.Joined{Data: make([]byte, 0, u.bytes-u.draftedBytes()+len(last))}
 	for number, d := range u.stored() {
 		if d != nil {
-			if !joined.AddDraft(&d.Draft) { // The shard's level was raised in the middle of the string.
+			if !m.mayDraft(d.Form) || !joined.AddDraft(&d.Draft) { // The shard has changed its level or what it keeps.
 				return effect.Outcome{Else: true}, nil
 			}
 			continue
@@ -141,24 +140,28 @@ func (u upload) is(other upload) bool { return u.hash == other.hash && u.id == o
 
 func (m *Machine) setUpload(u upload) { m.uploads = append(slices.DeleteFunc(m.uploads, u.is), u) }
 
-func (m *Machine) dropUpload(u upload) {
+func (m *Machine) dropUpload(u upload) error {
 	for number, d := range u.stored() {
-		if d != nil {
-			m.dropDraft(u, d)
-		} else {
+		if d == nil {
 			m.trees.add(treeChange{key: keys.PieceKey(u.hash, u.id, number), deleted: true})
+		} else if err := m.dropDraft(u, d); err != nil {
+			return err
 		}
 	}
 	m.uploads = slices.DeleteFunc(m.uploads, u.is)
+	return nil
 }
 
 // dropLapsedUploads ends each entry. An upload from the future is one from before a reset of the time (R86).
-func (m *Machine) dropLapsedUploads() {
+func (m *Machine) dropLapsedUploads() error {
 	for _, u := range slices.Backward(m.uploads) {
 		if u.lapsesMs() <= m.state.Time || u.lastMs > m.state.Time {
-			m.dropUpload(u)
+			if err := m.dropUpload(u); err != nil {
+				return err
+			}
 		}
 	}
+	return nil
 }
 
 // nextLapse returns when an idle shard needs an entry to drop an upload or a freeze, or NoneDue.

@@ -131,8 +131,8 @@ func (c *collections) addDraft(key, value []byte) error {
 		return err
 	}
 	hash, _, _ := keys.ParsePieceKey(key)
-	children, err := collection.Children(draft.Head)
-	c.garbage = append(c.garbage, storedGarbage{keys.GarbageKey(0, hash, draft.ID), keys.GarbageList{Numbers: children}})
+	children, err := draft.Children()
+	c.garbage = append(c.garbage, storedGarbage{keys.GarbageKey(0, hash, draft.Owner), keys.GarbageList{Numbers: children}})
 	return err
 }
 

@@ -171,7 +171,7 @@ func TestALongStringStartsAgainIfTheLevelRisesInItsMiddle(t *testing.T) {
 	s := newScene(t)
 	s.Shard = newShard(1, fsm.NewState(1, level.StringDrafts-1, 0))
 	pieces := inPieces(putRequest(longKey, longString(1, 6<<20)))
-	pieces[1].ClearOfString()
+	pieces[1].ClearDraft()
 	s.applyPieces(pieces[:2]...)
 	s.apply(command.Command{Kind: command.RaiseLevel, Number: int64(level.StringDrafts)})
 	s.applyPieces(pieces[2 : len(pieces)-1]...)

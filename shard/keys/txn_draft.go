@@ -11,8 +11,8 @@ import (
 
 // DraftRecord takes the place of the consecutive pieces of a transaction that have built a [collection.Draft] (C45).
 //
-// It has the layout of a node, with AtMs in place of a version. The data is First, Pieces and NodeBytes as uvarints,
-// and then the head. The ID is in the key.
+// It has the layout of a node, with AtMs in place of a version. The data is First, Pieces, NodeBytes, Form, Owner
+// and Bytes as uvarints, and then the head. The ID is in the key.
 type DraftRecord struct {
 	collection.Draft
 
@@ -38,7 +38,7 @@ func IsDraftKey(key []byte) bool {
 // AppendDraft encodes a DraftRecord.
 func AppendDraft(b []byte, r *DraftRecord) []byte {
 	b = AppendNode(b, r.AtMs, nil)
-	for _, n := range [...]uint64{uint64(r.First), uint64(r.Pieces), r.NodeBytes} {
+	for _, n := range [...]uint64{uint64(r.First), uint64(r.Pieces), r.NodeBytes, uint64(r.Form), r.Owner, uint64(r.Bytes)} {
 		b = binary.AppendUvarint(b, n)
 	}
 	return append(b, r.Head...)
@@ -50,13 +50,16 @@ func ParseDraft(key, value []byte) (DraftRecord, error) {
 	if err != nil {
 		return DraftRecord{}, err
 	}
-	var numbers [3]uint64
+	var numbers [6]uint64
 	for i := range numbers {
 		var ok bool
 		if numbers[i], rest, ok = cutUvarint(rest); !ok {
 			return DraftRecord{}, errors.New("the record of a draft ends early")
 		}
 	}
-	draft := collection.Draft{ID: (*TreeKey)(key).Number(), Head: bytes.Clone(rest), NodeBytes: numbers[2]}
+	draft := collection.Draft{
+		ID: (*TreeKey)(key).Number(), Head: bytes.Clone(rest), NodeBytes: numbers[2],
+		Form: collection.DraftForm(numbers[3]), Owner: numbers[4], Bytes: int(numbers[5]),
+	}
 	return DraftRecord{Draft: draft, First: int(numbers[0]), Pieces: int(numbers[1]), AtMs: atMs}, nil
 }

@@ -58,7 +58,7 @@ func (c *checker) leaf(n *node, depth int) {
 }
 
 func (c *checker) number(number uint64) {
-	if number>>1 > c.tree.numbered {
+	if number&detachedBit == 0 && number>>1 > c.tree.numbered {
 		Abort(corrupt("node %d has a number that the tree has not given yet", number))
 	}
 	c.visit(number)

@@ -76,6 +76,9 @@ func appendDirty(written []Node, parent *node) []Node {
 // for a leaf.
 const valueBit = 1
 
+// detachedBit is a flag in the number of a [Detached] value.
+const detachedBit = 1 << 62
+
 // IsValue reports whether the node with this number holds a large value or a long key. Such a node has no children, so
 // it can be deleted without being read.
 func IsValue(number uint64) bool { return number&valueBit != 0 }

@@ -7,6 +7,32 @@ func (t *Tree) Put(key, value []byte) (replaced bool) {
 	return !t.store(place{byKey: true, key: key}, value)
 }
 
+// Detached is a value whose node was stored before its entry exists.
+type Detached struct {
+	// Number is a result of DetachedNumber.
+	Number uint64
+	Size   int
+	// Prefix is the start of the value. If Number is zero, it is the whole value.
+	Prefix []byte
+}
+
+// Detach prepares a value for [Tree.PutDetached]. The caller must store it as a node, unless the result has no number.
+func Detach(value []byte, number func() uint64) Detached {
+	if len(value) <= prefixBytes {
+		return Detached{Prefix: value}
+	}
+	return Detached{Number: number(), Size: len(value), Prefix: value[:prefixBytes]}
+}
+
+// DetachedNumber turns a serial below 2^61 into the number of a value, which differs from all that a tree gives.
+func DetachedNumber(serial uint64) uint64 { return detachedBit | serial<<1 | valueBit }
+
+// PutDetached is like Put, but neither reads nor writes the value's node.
+func (t *Tree) PutDetached(key []byte, value Detached) {
+	t.numbered = max(t.numbered, 1) // see RootOf
+	t.store(place{byKey: true, key: key, number: value.Number, size: uint64(value.Size)}, value.Prefix)
+}
+
 // InsertAt inserts an entry with the given value and an empty key. The rank is the new entry's position, and must be
 // at most Len.
 func (t *Tree) InsertAt(rank uint64, value []byte) {
@@ -24,6 +50,8 @@ type place struct {
 	key    []byte
 	rank   uint64
 	insert bool // insert a new entry at the rank, instead of replacing a value
+	// number and size are those of a [Detached] value.
+	number, size uint64
 }
 
 func (t *Tree) store(at place, value []byte) (inserted bool) {
@@ -68,7 +96,7 @@ func (t *Tree) writeLeaf(n *node, at place, value []byte) (inserted bool) {
 	}
 	e := &n.entries[i]
 	t.dropValue(e)
-	*e = entry{key: e.key, long: e.long, value: value}
+	*e = entry{key: e.key, long: e.long, value: value, number: at.number, count: at.size}
 	if t.numbered > 0 {
 		t.moveOut(e)
 	}

@@ -184,6 +184,8 @@ func (k *composer) restore(key, payload []byte, expiry *kvpb.Expiry) error {
 		return err
 	case v.Type == collection.String:
 		err = k.put(key, v.String, false)
+	case v.Type == collection.Bitmap:
+		err = k.restoreBitmap(key, v)
 	default:
 		err = k.loadCollection(key, v)
 	}

@@ -155,6 +155,8 @@ func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool)
 		return true, err == nil, err
 	case t == collection.String:
 		err = k.copyString(from, into, to)
+	case t == collection.Bitmap:
+		err = k.copyBitmap(from, into, to)
 	default:
 		err = k.copyCollection(t, from, into, to)
 	}

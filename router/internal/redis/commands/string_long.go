@@ -5,9 +5,11 @@ import (
 
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/rdb"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -64,4 +66,60 @@ func onNumber(text string, r Reply) Reply {
 		}
 		r(w, responses)
 	}
+}
+
+// putsWhole reports whether a bitmap that stores this many bytes is written as a put, which a shard applies in steps
+// (C45), instead of being loaded at once. That pays if it needs a commit in pieces anyway, and has few zeros to send.
+func (k *composer) putsWhole(key []byte, length, stored int) (bool, error) {
+	if stored <= optimistic.MaxCommitBytes || length > collection.MaxLongString || stored < length-length/8 {
+		return false, nil
+	}
+	return k.usePieces(key)
+}
+
+func (k *composer) copyBitmap(from []byte, into *composer, to []byte) error {
+	length, err := k.run(from, collection.Op{Code: collection.StrLen})
+	if err != nil {
+		return err
+	}
+	stored, err := k.run(from, collection.Op{Code: collection.Footprint})
+	if err != nil {
+		return err
+	}
+	switch whole, err := into.putsWhole(to, int(length.Int), int(stored.Int)); {
+	case err != nil:
+		return err
+	case whole:
+		return k.copyString(from, into, to)
+	}
+	return k.copyCollection(collection.Bitmap, from, into, to)
+}
+
+func (k *composer) restoreBitmap(key []byte, v rdb.Value) error {
+	first, err := collection.ParsePiece(v.Pieces[0])
+	if err != nil {
+		return err
+	}
+	end, _ := first.Elements[0].Patch() // A dump begins with the length.
+	switch whole, err := k.putsWhole(key, end.At, ArgBytes(v.Pieces)); {
+	case err != nil:
+		return err
+	case !whole:
+		return k.loadCollection(key, v)
+	}
+	if err := k.hold(end.At); err != nil {
+		return err
+	}
+	value := make([]byte, end.At)
+	for _, encoded := range v.Pieces {
+		piece, err := collection.ParsePiece(encoded)
+		if err != nil {
+			return err
+		}
+		for _, e := range piece.Elements {
+			page, _ := e.Patch() // rdb.Decode has made it
+			copy(value[page.At:], page.Data)
+		}
+	}
+	return k.put(key, value, false)
 }

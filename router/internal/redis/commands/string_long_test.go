@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -192,4 +194,52 @@ func TestALongStringBesideOtherHashesNamesTheRemedy(t *testing.T) {
 		t.Error(got)
 	}
 	resptest.Exchange(t, c, "exists a b", ":0")
+}
+
+// C45. A shard writes a draft in steps, and all other bytes of a commit at once.
+func TestLargeWritesOfStringsTravelInDrafts(t *testing.T) {
+	slowtest.Skip(t)
+	store := resptest.NewStore()
+	c := resptest.Dial(t, store, func(c *resp.Config) {
+		resptest.InShop(c)
+		c.MaxHeldBytes = 512 << 20
+	})
+	nine := longWords["NINE"]()
+	c.Do("set", "a", nine)
+	_, payload, _ := strings.Cut(strings.TrimSuffix(c.Do("dump", "a"), "\r\n"), "\r\n")
+	for _, command := range [][]string{
+		{"restore", "b", "0", payload},
+		{"copy", "b", "c"},
+		{"append", "b", nine},
+		{"setrange", "b", "5", nine},
+		{"append", "new", nine},
+		{"append", "b", nine[:5<<20]},
+		{"getset", "a", nine},
+		{"rename", "b", "d"},
+		{"setbit", "d", "4000000000", "1"},
+		{"eval", "redis.call('set', 'a', ARGV[1]) return redis.call('append', 'a', '.')", "0", nine},
+		{"eval", "for i = 1, 10 do redis.call('set', i, ARGV[1]) end return 1", "0", nine[:1<<20]},
+		withLongWords("mset e FULL f FULL g FULL"),
+	} {
+		store.Started = nil
+		reply := c.Do(command...)
+		last := len(store.Started) - 1
+		atOnce := store.Started[last].SizeVT()
+		for _, r := range store.Started[:last] {
+			if piece := r.GetLargeTxn().GetPiece(); piece.GetDraft() == kvpb.DraftForm_DRAFT_FORM_UNSPECIFIED {
+				atOnce += piece.SizeVT()
+			}
+		}
+		if reply[0] == '-' || atOnce > 64<<10 {
+			t.Errorf("%.20q commits %d bytes outside drafts, and replies %.200q", command, atOnce, reply)
+		}
+	}
+	for key, want := range map[string]string{"a": nine + ".", "c": nine, "new": nine, "10": nine[:1<<20]} {
+		if got := c.Do("mget", key); got != redistest.Encode(want) {
+			t.Errorf("%s has other bytes: %.80q", key, got)
+		}
+	}
+	if err := store.Data.Check(); err != nil {
+		t.Error(err)
+	}
 }

@@ -42,6 +42,9 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 		op.Time = s.Now()
 	}
 	sent := sentOp{encoded: collection.AppendOp(nil, &op), checksum: c.Op.Reply.Checksum(), work: c.Op.Work}
+	if len(sent.encoded) > command.MaxValue && collection.IsLargeEdit(sent.encoded) {
+		s.tx.large.editsLong = true
+	}
 	extendsString := c.Op.Created && op.Code.OnString() && e.exists
 	if extendsString && e.hasUnsentValue() {
 		e.putByOp()

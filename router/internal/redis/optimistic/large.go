@@ -19,6 +19,8 @@ type large struct {
 	oversized bool
 	// inPieces is set once only a commit in pieces can hold them. All the job's keys must then have the hash.
 	inPieces bool
+	// editsLong is set once an op writes a long string's worth of bytes, which only pieces apply in steps (C45).
+	editsLong bool
 	// hash is that of one of the job's keys, if the job is wide or inPieces.
 	hash partition.Hash
 	// bytesBefore is what the Tx had read when the job began.

@@ -43,7 +43,7 @@ func (tx *Tx) needsPieces(c *commit) bool {
 	if len(c.txn.ThenOps) == 0 {
 		return c.asLarge().SizeVT() > MaxCommitBytes
 	}
-	return tx.large.inPieces || tx.large.oversized || tx.commitCost.work > c.maxWork() || c.asLarge().SizeVT() > piecedBytes.Get()
+	return tx.large.inPieces || tx.large.oversized || tx.large.editsLong || tx.commitCost.work > c.maxWork() || c.asLarge().SizeVT() > piecedBytes.Get()
 }
 
 // validation is like Tx.comparison, for a commit that is sent without writes. Long keys alone can need pieces.

@@ -30,23 +30,28 @@ func TestALongStringMeetsAPowerFailureASplitAndBackupsBetweenItsPieces(t *testin
 		for round, midway := range []func(){
 			func() {},
 			c.losePower,
+			c.losePower,
 			func() { split = c.begin("shard split 1 --yes --wait") },
 		} {
 			c.awaitHealth()
 			former := value
 			value = strings.Repeat(fmt.Sprint("round ", round), command.MaxValue/6)
-			c.redis.Send(redistest.Encode("set", "long", value))
+			write := redistest.Encode("set", "long", value)
+			if round == 2 { // It overwrites every byte.
+				write = redistest.Encode("setrange", "long", "0", value)
+			}
+			c.redis.Send(write)
 			c.await(latency, func() error {
 				return c.findRow("a draft", keys.Pieces, func(key, _ []byte) bool { return keys.IsDraftKey(key) })
 			})
 			midway()
 			c.await(time.Millisecond, func() error {
 				answer := c.redis.Answer()
-				if answer == "+OK\r\n" {
+				if answer == "+OK\r\n" || answer == fmt.Sprintf(":%d\r\n", len(value)) {
 					return nil
 				}
 				c.awaitLongString(former, value)
-				c.redis.Send(redistest.Encode("set", "long", value))
+				c.redis.Send(write)
 				return errors.New(answer)
 			})
 			c.awaitLongString(value)
