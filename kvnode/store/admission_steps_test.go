@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/internal/work"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/etcd"
@@ -150,7 +151,7 @@ func TestAFlushIsNoFasterThanAMajority(t *testing.T) {
 		if d := x.ask(1, flush).GetError(); d != nil {
 			t.Fatal(d)
 		}
-		finished := make(chan *kvpb.Response)
+		finished, before := make(chan *kvpb.Response), work.Units(x.stores[x.at].meter.extra[forWrites].Load())
 		go func() { finished <- x.ask(1, finishCall(attempt, true)) }()
 		for backlog := int64(0); ; backlog = max(backlog, x.backlog()) {
 			select {
@@ -158,6 +159,9 @@ func TestAFlushIsNoFasterThanAMajority(t *testing.T) {
 			case response := <-finished:
 				if all := x.own.bytes.Load(); response.GetError() != nil || all == 0 || backlog > all/8 {
 					t.Errorf("the flush has written %d bytes, and the majority was %d behind: %v", all, backlog, response)
+				}
+				if counted := work.Units(x.stores[x.at].meter.extra[forWrites].Load()) - before; counted < leasedKeys*work.Key {
+					t.Errorf("the removal of %d keys counts as %v request units", leasedKeys, counted.Requests())
 				}
 				return
 			}

@@ -8,18 +8,34 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// heldStep is a step of upkeep that the leader has applied, and a majority has not.
+// stepEnded tells the worker that a step of upkeep has been applied, or has failed.
 //
 // Expiry, trimming, reclaiming, eviction and flushes each take one step at a time, and begin the next when they learn that the last
-// has ended. So holding back that event paces them all (R52a).
-type heldStep struct {
-	index uint64
-	ended event
+// has ended. So holding back that news paces them all (R52a).
+type stepEnded struct {
+	replica  *replicaHandle
+	proposal *fsm.Proposal
+	next     event // what the step's owner does then
 }
 
-// holdsStep returns true if it has kept the event that ends a proposal of the leader's own. It then posts the event once a
-// majority has applied the proposal, or the replica no longer leads.
-func (a *workerAdmission) holdsStep(h *replicaHandle, p *fsm.Proposal, ended event) bool {
+func (e stepEnded) handle(w *worker) {
+	if !w.admission.holdsStep(e) {
+		e.next.handle(w)
+	}
+}
+
+func (e stepEnded) abandon() { abandonEvent(e.next) }
+
+// heldStep is a step that the leader has applied, and a majority has not.
+type heldStep struct {
+	index uint64
+	next  event
+}
+
+// holdsStep returns true if it has kept the step's next event. It then posts that event once a majority has applied the
+// step, or the replica no longer leads.
+func (a *workerAdmission) holdsStep(e stepEnded) bool {
+	h, p := e.replica, e.proposal
 	if p.Failure != nil || p.Cost.Work < pacedStepWork() || !h.raft.Leads() || a.worker.replicas[h.shard] != h {
 		return false
 	}
@@ -30,7 +46,7 @@ func (a *workerAdmission) holdsStep(h *replicaHandle, p *fsm.Proposal, ended eve
 	if !a.othersAwaitMajority(h) || appliedByMajority(h) >= index {
 		return false
 	}
-	h.admission.heldSteps = append(h.admission.heldSteps, heldStep{index, ended})
+	h.admission.heldSteps = append(h.admission.heldSteps, heldStep{index, e.next})
 	h.raft.SyncLag().Await(index) // Followers would otherwise apply and report late (R98).
 	a.worker.touch(h)
 	return true
@@ -57,7 +73,7 @@ func (a *workerAdmission) releaseAllSteps() {
 func (a *workerAdmission) releaseSteps(h *replicaHandle, applied uint64) {
 	held, n := h.admission.heldSteps, 0
 	for ; n < len(held) && held[n].index <= applied; n++ {
-		a.worker.inbox.post(held[n].ended)
+		a.worker.inbox.post(held[n].next)
 	}
 	h.admission.heldSteps = slices.Delete(held, 0, n)
 }

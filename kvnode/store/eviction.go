@@ -66,7 +66,6 @@ type evictionStep struct {
 	victims  []lru.Row
 	err      error         // an error from the engine
 	proposal *fsm.Proposal // nil until the deletion of the victims is proposed
-	held     bool          // the step has waited for a majority to apply the proposal
 }
 
 // begin starts an Evict request that has passed admission.
@@ -209,10 +208,6 @@ func (s *evictionStep) handle(w *worker) {
 		s.propose(w)
 		return
 	}
-	if s.proposal != nil && !s.held && w.admission.holdsStep(h, s.proposal, s) {
-		s.held = true
-		return
-	}
 	if s.sweep != nil {
 		s.sweep.busy, s.sweep.cold = false, s.sweep.ColdKeys()
 	}
@@ -247,7 +242,7 @@ func (we *workerEviction) refuseSteps(jobs []job) []job {
 
 func (s *evictionStep) propose(w *worker) {
 	s.proposal = &fsm.Proposal{Command: command.Command{Kind: command.Batch}, Deadline: s.request.deadline}
-	s.proposal.Done = func(*fsm.Proposal) { w.inbox.post(s) }
+	s.proposal.Done = func(p *fsm.Proposal) { w.inbox.post(stepEnded{s.replica, p, s}) }
 	for _, v := range s.victims {
 		s.proposal.Command.Writes = append(s.proposal.Command.Writes, fsm.Evict(v.Key, v.Version))
 	}

@@ -100,12 +100,7 @@ func (rh *replicaHost) Level() level.Level { return rh.replica.level.load() }
 func (rh *replicaHost) Propose(c command.Command, done func(*fsm.Proposal)) {
 	rh.replica.propose(&fsm.Proposal{Command: c, Done: func(p *fsm.Proposal) {
 		rh.worker.store.meter.addUpkeep(rh.replica, p)
-		rh.worker.inbox.post(callback(func() {
-			ended := callback(func() { done(p) })
-			if !rh.worker.admission.holdsStep(rh.replica, p, ended) {
-				ended()
-			}
-		}))
+		rh.worker.inbox.post(stepEnded{rh.replica, p, callback(func() { done(p) })})
 	}})
 	rh.worker.touch(rh.replica)
 }

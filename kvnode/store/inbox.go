@@ -32,7 +32,7 @@ import (
 //	other workers pageShared
 //	readers       expiryAwaited, leaseExpired
 //	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, writeLocked,
-//	              precedenceBegan, precedenceEnded, writeRefused, finishUnfinished
+//	              precedenceBegan, precedenceEnded, writeRefused, stepEnded, finishUnfinished
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
 //	any loop      callback, settlePoint
 //	reply budget  writeReserved

@@ -32,7 +32,7 @@ type Request struct {
 	replica   *replicaHandle
 	bytes     int64 // what the request counts towards the limits on unanswered requests
 	partBytes int64 // how much of that is for its decoded operations
-	// work is what readers have done for the request. It is a part of [Request.extraWork].
+	// work is what readers, or earlier entries, have done for the request. It is a part of [Request.extraWork].
 	work work.Units
 	// worksFor is the replica whose load a request adds to, if the request has no "replica".
 	worksFor *replicaHandle

@@ -378,13 +378,18 @@ func (s *Store) release() {
 	}
 }
 
+// abandonEvent refuses the request, if any, of an event that a stopping worker will not handle.
+func abandonEvent(e event) {
+	if e, ok := e.(interface{ abandon() }); ok {
+		e.abandon()
+	}
+}
+
 func (w *worker) close() {
 	w.admission.releaseAllSteps()
 	w.inbox.drain(&w.lanes)
 	for _, e := range w.lanes.events {
-		if e, ok := e.(interface{ abandon() }); ok {
-			e.abandon()
-		}
+		abandonEvent(e)
 	}
 	for _, r := range w.lanes.requests {
 		r.refuse(w.store.shuttingDown(r.shard()))

@@ -229,7 +229,7 @@ func stepDone(p *fsm.Proposal) {
 		return
 	}
 	if p.Command.Kind == command.TxnFinish && p.Outcome.Refusal == effect.EntryBudgetExceeded {
-		s.workerOf(r.shard()).inbox.post(finishUnfinished{request: r})
+		s.workerOf(r.shard()).inbox.post(stepEnded{h, p, finishUnfinished{r}})
 		return
 	}
 	if lock := lockOf(&p.Outcome); lock != nil {
