@@ -28,9 +28,9 @@ import (
 //
 // Invariants:
 //
-//   - A write waits before it has reserved memory or is proposed, so it can always be refused.
+//   - A waiting write has had no effect and has no large reservation, so it can always be refused.
 //   - Renewals and the steps that end a transaction never wait (X8).
-//   - Each admitted write ends once: in [workerAdmission.noteApplied], or in a [writeRefused] event.
+//   - Each admission of a write ends once: in [workerAdmission.noteApplied], or in a [writeRefused] event.
 //   - Routers keep the order of pipelines themselves (X28), so flows may overtake each other.
 //   - Admission affects no outcome, so a new leader begins without flows.
 type workerAdmission struct {
@@ -61,8 +61,8 @@ type replicaAdmission struct {
 	heldSteps []heldStep // oldest first
 	// quickestMs is one more than the least time from admission to applying, or zero before the first sample.
 	quickestMs uint64
-	// sampledTick is when a follower last looked at the tenant of an entry.
-	sampledTick uint64
+	// sampleTick is when a follower next looks at the tenant of an entry.
+	sampleTick uint64
 }
 
 // needsTicks reports whether the leader must stay awake, because the answers to its heartbeats settle bills.
@@ -70,16 +70,16 @@ func (a *replicaAdmission) needsTicks() bool {
 	return a.debtors > 0 || a.waitingBytes > 0 || len(a.heldSteps) > 0
 }
 
-// ticket is a write's state in the [workerAdmission].
+// ticket is a write's state in the [workerAdmission]. With its proposal it fills an allocation of 512 bytes.
 type ticket struct {
 	// The worker sets these before it proposes the write.
 	flow           *flow // nil until the write is admitted
 	size, expected work.Units
-	sinceMs        uint64 // when the write began to wait, and later when it was admitted
-	tookTurn       bool
+	sinceMs        uint64     // when the write began to wait, and later when it was admitted
 	appliedBefore  work.Units // replicaAdmission.applied when the write was admitted
 	// behind is another tenant's heavy write that was running in the shard at that time.
-	behind *Request
+	behind   *Request
+	tookTurn bool
 
 	ended bool // only the worker reads it
 }
@@ -89,52 +89,6 @@ func (r *Request) appliedWork() work.Units {
 }
 
 func (r *Request) isAdmitted() bool { return r.ticket != nil && r.ticket.flow != nil }
-
-func (a *workerAdmission) isContended() bool { return a.worker.ticks < a.contendedUntil }
-
-// noteTenant detects contention.
-func (a *workerAdmission) noteTenant(t work.Tenant) {
-	if t != a.latest && a.hasLatest {
-		a.contendedUntil = a.worker.ticks + contendedTicks
-	}
-	a.latest, a.hasLatest = t, true
-}
-
-// noteNamespace is for work that shows no user. It may be that of the latest one.
-func (a *workerAdmission) noteNamespace(sum uint32) {
-	if sum != a.latest.Namespace || !a.hasLatest {
-		a.noteTenant(work.Tenant{Namespace: sum})
-	}
-}
-
-// noteFollowed looks at one command of a follower in each tick, because the tenants of other leaders share the applier too.
-func (a *workerAdmission) noteFollowed(h *replicaHandle, run *shard.Apply) {
-	if h.admission.sampledTick == a.worker.ticks || h.raft.Leads() || len(run.Entries) == 0 || len(a.flows.all) == 0 {
-		return
-	}
-	h.admission.sampledTick = a.worker.ticks
-	if key := sampleKeyOf(run); len(key) > 0 {
-		a.noteNamespace(work.TenantOf(key, 0).Namespace)
-	}
-}
-
-// sampleKeyOf returns a key of the run's first command, if a client has sent that.
-func sampleKeyOf(run *shard.Apply) []byte {
-	_, d, err := command.Decode(run.Entries[0].Data)
-	if err != nil {
-		return nil
-	}
-	d.Buffers = command.BorrowBuffers()
-	defer d.Buffers.Release()
-	var c command.Command
-	if !d.Next(&c) || c.Session.Client == 0 {
-		return nil
-	}
-	if len(c.Writes) > 0 {
-		return c.Writes[0].Key
-	}
-	return c.Key
-}
 
 // parks returns true if it has made a valid request wait, or has refused it. A write that has waited passes through
 // worker.handleRequests again.
@@ -155,7 +109,23 @@ func (a *workerAdmission) parks(h *replicaHandle, r *Request, nowMs uint64) bool
 	}
 	class, size := classify(&r.proposal.Command)
 	f := a.flows.of(flowID{h, r.tenant, class})
-	f.usedTick, r.ticket.size, r.ticket.sinceMs = a.worker.ticks, size, nowMs
+	r.ticket.size = size
+	return a.parksIn(f, r, nowMs)
+}
+
+// parksAgain is like parks for a write whose wait for a lock has ended. It returns to workerLocks.proposeAgain. A write
+// with much memory reserved does not wait, because those ahead of it may need that memory.
+func (a *workerAdmission) parksAgain(r *Request) bool {
+	if !r.isAdmitted() || r.ticket.flow.closed || r.reservation.large > 0 || r.proposal.Command.Kind == command.TxnPiece {
+		return false
+	}
+	t, f := r.ticket, r.ticket.flow
+	t.flow, t.behind, t.tookTurn, t.ended = nil, nil, false, false
+	return a.parksIn(f, r, a.store.config.Raft.Elapsed())
+}
+
+func (a *workerAdmission) parksIn(f *flow, r *Request, nowMs uint64) bool {
+	f.usedTick, r.ticket.sinceMs = a.worker.ticks, nowMs
 	if !f.isHeavy(r) {
 		a.lightUntil = a.worker.ticks + lightTicks
 	}
@@ -165,7 +135,7 @@ func (a *workerAdmission) parks(h *replicaHandle, r *Request, nowMs uint64) bool
 	}
 	// Heavy writes leave a part of the shard's limit to the same tenant's other requests.
 	if f.isHeavy(r) && f.waitingBytes > 0 && f.waitingBytes+r.bytes > a.store.config.MaxShardBytes/heavyShare {
-		r.refuse(a.refusal(f))
+		r.refuseParked(a.refusal(f))
 		return true
 	}
 	f.waiting = append(f.waiting, r)
@@ -174,7 +144,7 @@ func (a *workerAdmission) parks(h *replicaHandle, r *Request, nowMs uint64) bool
 		f.listed = true
 		a.blocked = append(a.blocked, f)
 	}
-	a.worker.touch(h)
+	a.worker.touch(f.replica)
 	return true
 }
 
@@ -278,6 +248,10 @@ func (a *workerAdmission) resume(f *flow, cause work.Tenant, nowMs uint64) {
 		r.noteWaitFor(cause, nowMs-r.ticket.sinceMs)
 	}
 	a.start(f, r, nowMs)
+	if r.wait != nil {
+		a.worker.locks.proposeAgain(r)
+		return
+	}
 	a.resumed = append(a.resumed, r)
 }
 
@@ -395,7 +369,7 @@ func (a *workerAdmission) refuseDue(f *flow, dueMs uint64) {
 		}
 		f.addWaitingBytes(-r.bytes)
 		a.store.metrics.pacedWrites.Inc()
-		r.refuse(a.refusal(f))
+		r.refuseParked(a.refusal(f))
 		return true
 	})
 }
@@ -412,7 +386,7 @@ func (a *workerAdmission) refusal(f *flow) *kvpb.ErrorDetail {
 
 func (a *workerAdmission) refuseWaiting(f *flow, why *kvpb.ErrorDetail) {
 	for len(f.waiting) > 0 {
-		f.takeFirst().refuse(why)
+		f.takeFirst().refuseParked(why)
 	}
 }
 

@@ -27,6 +27,8 @@ const (
 	contendedTicks = 1200
 	// lightTicks (1 s) is the same for requests that are not heavy.
 	lightTicks = 20
+	// sampleTicks (250 ms) is how often a follower decodes a command to find its tenant.
+	sampleTicks = 5
 	// idleFlowTicks (10 s) is how long the cost of an unused flow is remembered.
 	idleFlowTicks = 200
 

@@ -130,6 +130,37 @@ func TestAQuietWriteFindsLittleWorkAheadOfIt(t *testing.T) {
 	}
 }
 
+func TestWritesThatALockHasHeldAreAdmittedAgain(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const writes, key = 12, greedyPrefix + "locked"
+		x, large := newTenantsRig(t), strings.Repeat("v", 600<<10)
+		x.call(x.at, 1, putCall(quietPrefix, "v"))
+		attempt := attemptAt(1, uint64(time.Now().UnixMilli()))
+		if d := x.ask(1, prepareCall(attempt, puts(key))).GetError(); d != nil {
+			t.Fatal(d)
+		}
+		var all sync.WaitGroup
+		for range writes {
+			all.Go(func() {
+				if d := x.call(x.at, 1, putCall(key, large)).GetError(); d != nil {
+					t.Error(d)
+				}
+				x.done.Add(1)
+			})
+		}
+		h := x.stores[x.at].replicas[1].running
+		x.eventually("all writes wait for the lock", func() bool { return h.txns.waiters.Load() == writes })
+		x.ask(1, finishCall(attempt, true))
+		if d := x.call(x.at, 1, putCall(quietPrefix, "v")).GetError(); d != nil || x.done.Load() > 3 {
+			t.Errorf("%d large puts have ended before a quiet write, which gets %v", x.done.Load(), d)
+		}
+		all.Wait()
+		if d := x.ask(1, prepareCall(attemptAt(2, uint64(time.Now().UnixMilli())), puts(key))).GetError(); d != nil {
+			t.Errorf("the key is still held: %v", d)
+		}
+	})
+}
+
 func TestNamespacesGetEqualSharesHoweverManyUsersTheyHave(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		x := newTenantsRig(t)

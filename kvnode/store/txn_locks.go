@@ -263,13 +263,19 @@ func (wl *workerLocks) advanceWaiter(r *Request) {
 		wl.worker.retainView(r)
 		return
 	}
+	if !wl.worker.admission.parksAgain(r) {
+		wl.proposeAgain(r)
+	}
+}
+
+func (wl *workerLocks) proposeAgain(r *Request) {
 	// A last piece that queued for memory again could lose its keys to a new lock each time. It may exceed the pool, as
 	// it does on a follower, because a store runs one [join] at a time.
 	if bytes := r.piecedMemory(); bytes > 0 {
 		wl.store.replies.resize(&r.reservation, min(bytes, wl.store.replies.maxLarge))
 	}
-	h.propose(r.proposal)
-	wl.worker.touch(h)
+	r.replica.propose(r.proposal)
+	wl.worker.touch(r.replica)
 }
 
 func (wl *workerLocks) queueOf(h *replicaHandle, part *fsm.Part) *lockQueue {
@@ -332,7 +338,14 @@ func (wl *workerLocks) refuseQueues(h *replicaHandle, why *kvpb.ErrorDetail) {
 
 func (wl *workerLocks) refuseWaiter(r *Request, why *kvpb.ErrorDetail) {
 	wl.endWait(r)
-	r.replica.txns.unhold(r.wait.held)
+	r.refuseParked(why)
+}
+
+// refuseParked refuses a request that waits outside the log, and frees any keys that it has held since it met a lock.
+func (r *Request) refuseParked(why *kvpb.ErrorDetail) {
+	if r.wait != nil {
+		r.replica.txns.unhold(r.wait.held)
+	}
 	r.refuse(why)
 }
 
