@@ -1,6 +1,7 @@
 package store
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -58,9 +59,12 @@ type latencyAverage struct {
 
 // observe adds the duration of one write to the average, which covers about the last eight writes. Concurrent calls
 // may lose a sample, which is harmless.
-func (p *latencyAverage) observe(took time.Duration) {
+func (p *latencyAverage) observe(took time.Duration) { p.observeUpTo(took, math.MaxUint64) }
+
+// observeUpTo also limits the resulting average.
+func (p *latencyAverage) observeUpTo(took time.Duration, maxMicros uint64) {
 	old := p.micros.Load()
-	p.micros.Store(old - old/8 + uint64(took.Microseconds())/8)
+	p.micros.Store(min(old-old/8+uint64(took.Microseconds())/8, maxMicros))
 	p.observed.Store(true)
 }
 
@@ -74,7 +78,8 @@ func (p *latencyAverage) observeWait(write func()) {
 	}
 	began := time.Now()
 	write()
-	p.observe(min(time.Since(began), 8*negligibleMicros*time.Microsecond)) // just enough to have the next write measured
+	// This time may be mere lack of a core. It can have the next write measured, but no further ones.
+	p.observeUpTo(time.Since(began), negligibleMicros)
 }
 
 // recent returns the average latency in microseconds. If no write was measured since the previous call, the average
