@@ -55,16 +55,17 @@ type Request struct {
 	waited *kvpb.Wait
 	// ticket is set for a client's write.
 	ticket *ticket
-	// tenant is whose work the request is. hasTenant is false if the call has no key that shows its namespace.
-	tenant    work.Tenant
-	hasTenant bool
-	// modest says that the tenant had few unanswered requests when this one arrived. It has added tenantBytes to them.
-	modest      bool
+	// tenant is whose work the request is. The request has added tenantBytes to that tenant's unanswered ones.
+	tenant      work.Tenant
 	tenantBytes int64
 	// pin is set if the request reads a cut or a snapshot. It is the snapshot to read instead of the shard's current data.
 	pin *cuts.Pin
 	// pinning is the replica that a step of a cut pins. Such a request has no "replica".
 	pinning *replicaHandle
+	// hasTenant is false if the call has no key that shows its namespace.
+	hasTenant bool
+	// modest says that the tenant had few unanswered requests when this one arrived.
+	modest bool
 	// reserved is set if the request was admitted despite a full queue, and so counts against maxReservedBytes.
 	reserved bool
 	// A disk sync may wait briefly so that more writes can share it. expected is true while this write is one that

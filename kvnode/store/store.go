@@ -252,9 +252,15 @@ func (s *Store) Submit(requests ...*Request) {
 			r.refuse(hungRefusal(r))
 			continue
 		}
+		if lanes[w] == nil {
+			lanes[w] = make([]*Request, 0, min(len(requests), 2*len(requests)/len(lanes)+1))
+		}
 		lanes[w] = append(lanes[w], r)
 	}
 	for i, lane := range lanes {
+		if len(lane) == 0 {
+			continue // The inbox would wake its worker for nothing.
+		}
 		for _, r := range s.workers[i].inbox.submit(lane) {
 			if (r.modest || r.useReserve()) && s.workers[i].inbox.submitReserved(r) {
 				continue

@@ -46,6 +46,21 @@ func (o *storedOutcomes) set(k storedOutcome) {
 	*o = slices.Insert(*o, o.search(k.sequence), k)
 }
 
+// removeFirst moves a short list to the start of its array, so that a steady client needs no new one. A longer list
+// slides instead, which costs no copy now, and frees its large array in time.
+func (o *storedOutcomes) removeFirst(n int) {
+	const short = 64
+	if cap(*o) <= short {
+		*o = slices.Delete(*o, 0, n)
+		return
+	}
+	clear((*o)[:n])
+	*o = (*o)[n:]
+	if cap(*o) <= short {
+		*o = slices.Clone(*o)
+	}
+}
+
 func (o *storedOutcomes) remove(at int) storedOutcome {
 	all, removed := *o, (*o)[at]
 	if at >= len(all)/2 {

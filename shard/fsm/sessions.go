@@ -187,13 +187,15 @@ func (s *sessions) insert(at *slot, e *sessionEntry) {
 // acknowledge drops the outcomes that a client has acknowledged.
 func (s *sessions) acknowledge(c *sessionClient, below uint64) {
 	c.acknowledged = max(c.acknowledged, below)
-	for len(c.outcomes) > 0 && c.outcomes[0].sequence < c.acknowledged {
-		s.drop(c, 0)
+	n := 0
+	for ; n < len(c.outcomes) && c.outcomes[n].sequence < c.acknowledged; n++ {
+		s.drop(c.outcomes[n])
 	}
+	c.outcomes.removeFirst(n)
 }
 
-func (s *sessions) drop(c *sessionClient, position int) {
-	k := c.outcomes.remove(position)
+// drop stops counting an outcome that leaves its client's list.
+func (s *sessions) drop(k storedOutcome) {
 	s.outcomes--
 	s.bytes -= k.to - k.from
 	k.slot.bytes -= k.to - k.from
@@ -314,7 +316,7 @@ func (s *sessions) evict(at *slot) {
 		}
 		if k := c.outcomes.find(m.sequence); k != nil && k.slot == at {
 			s.raiseFloor(k.firstSent)
-			s.drop(c, c.outcomes.search(m.sequence))
+			s.drop(c.outcomes.remove(c.outcomes.search(m.sequence)))
 		}
 	}
 	for _, m := range at.writes {

@@ -41,7 +41,14 @@ func checkWrite(r *kvpb.Request) *kvpb.ErrorDetail {
 	return w.Check()
 }
 
-func writeKey(r *kvpb.Request) []byte       { return write.Of(r).Key }
+// writeKey runs several times for each request, so it spares a put the copying of a whole write.Write.
+func writeKey(r *kvpb.Request) []byte {
+	if put := r.GetPut(); put != nil {
+		return put.Key
+	}
+	return write.Of(r).Key
+}
+
 func writeOnlyDeletes(r *kvpb.Request) bool { return addsNoData(r) }
 func writeValueBytes(r *kvpb.Response) int  { return previousBytes(r) }
 func previousBytes(a write.Answer) int      { return len(write.ResultOf(a).Previous.GetValue()) }

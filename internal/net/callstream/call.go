@@ -10,7 +10,7 @@ import (
 )
 
 // Fate is the outcome of a call.
-type Fate int
+type Fate uint8
 
 const (
 	// Answered means that Call.Response holds the server's response, which may be an error.
@@ -34,6 +34,10 @@ type Call struct {
 	Owner    Owner
 	// Tenant is whose turn the call takes if the queue is long.
 	Tenant work.Tenant
+	// Delay, if positive, is how long the call may wait in the queue to share a message with later calls. The stream
+	// sets no timer, so the caller must call Stream.Flush within that time. Any call without a Delay also flushes the
+	// queue. Delay is ignored if the deadline is near.
+	Delay time.Duration
 	// Urgent makes the stream accept the call even under overload, when it refuses other calls with ErrBusy or
 	// ErrSlow. The caller must limit the number of urgent calls itself.
 	Urgent bool
@@ -41,10 +45,6 @@ type Call struct {
 	// such a call as ErrBusy or ErrSlow, and does not count it towards Config.MaxInflight. The caller must limit such
 	// calls itself.
 	Parked bool
-	// Delay, if positive, is how long the call may wait in the queue to share a message with later calls. The stream
-	// sets no timer, so the caller must call Stream.Flush within that time. Any call without a Delay also flushes the
-	// queue. Delay is ignored if the deadline is near.
-	Delay time.Duration
 
 	// The stream sets these fields before it calls Owner.Settled.
 	Fate       Fate
@@ -59,7 +59,7 @@ type Call struct {
 
 	// Guarded by the stream's lock.
 	stage    stage
-	queuedAt time.Time
+	queuedAt time.Duration // since Stream.began
 	bytes    int
 }
 

@@ -56,7 +56,7 @@ func (s *Stream) connect(ctx context.Context, first bool) (received bool, err er
 	s.refusal, s.connected = nil, true
 	for _, c := range s.queue {
 		// Reset the call's waiting time, so that the time spent connecting is not mistaken for overload.
-		c.queuedAt = time.Now()
+		c.queuedAt = time.Since(s.began)
 	}
 	s.mu.Unlock()
 

@@ -23,6 +23,7 @@ import (
 // server. Call.Owner is notified outside the lock, because it may call Send.
 type Stream struct {
 	config Config
+	began  time.Time
 	cancel context.CancelFunc
 	ended  chan struct{} // closed when Stream.run returns
 	// wake tells the writer that the queue is not empty.
@@ -68,6 +69,7 @@ func New(c Config) (*Stream, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Stream{
 		config:  c,
+		began:   time.Now(),
 		cancel:  cancel,
 		ended:   make(chan struct{}),
 		wake:    make(chan struct{}, 1),
@@ -82,8 +84,8 @@ func New(c Config) (*Stream, error) {
 // Send queues a call and never blocks. If Send returns an error, the call has had no effect and its owner is not
 // notified.
 func (s *Stream) Send(c *Call) error {
-	c.queuedAt = time.Now()
-	left := c.Deadline.Sub(c.queuedAt)
+	c.queuedAt = time.Since(s.began)
+	left := c.Deadline.Sub(s.began.Add(c.queuedAt))
 	if left <= 0 {
 		return ErrDeadline
 	}
@@ -113,7 +115,7 @@ func (s *Stream) Send(c *Call) error {
 	if c.Delay > 0 {
 		// Start counting the call's waiting time only after c.Delay. Otherwise the stream would mistake this intended
 		// wait for overload.
-		c.queuedAt = c.queuedAt.Add(c.Delay)
+		c.queuedAt += c.Delay
 		s.delayed.Store(true)
 		return nil
 	}
@@ -165,9 +167,9 @@ func (s *Stream) admit(c *Call) error {
 
 // slow reports whether the oldest queued call has waited longer than Config.MaxQueueDelay. If so, this process or the
 // server is overloaded, and a longer queue would only make all calls late. The caller holds the lock.
-func (s *Stream) slow(now time.Time) bool {
+func (s *Stream) slow(now time.Duration) bool {
 	bound := s.config.MaxQueueDelay
-	return bound > 0 && s.connected && len(s.queue) > 0 && now.Sub(s.queue[0].queuedAt) > bound
+	return bound > 0 && s.connected && len(s.queue) > 0 && now-s.queue[0].queuedAt > bound
 }
 
 // Abandon fails a call without notifying its owner. It returns false if the call has completed

@@ -59,7 +59,7 @@ func TestAnAnswerPassesTheBacklogOfAnotherTenant(t *testing.T) {
 
 func TestACallPassesTheBacklogOfAnotherTenant(t *testing.T) {
 	for _, backlog := range backlogs {
-		s := &Stream{config: Config{}.withDefaults(), pending: map[uint64]*Call{}, sweepAt: time.Now()}
+		s := &Stream{config: Config{}.withDefaults(), began: time.Now(), pending: map[uint64]*Call{}, sweepAt: time.Now()}
 		send := func(namespace uint32, value []byte) {
 			c := &Call{Deadline: time.Now().Add(time.Hour), Tenant: work.Tenant{Namespace: namespace}}
 			c.Request.Call = &kvpb.Request_Put{Put: &kvpb.PutRequest{Value: value}}

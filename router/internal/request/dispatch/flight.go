@@ -68,6 +68,10 @@ type flight struct {
 	keys        int32 // the number of keys in the request, at least 1; equal to load.CountKeys
 
 	attempts retry.Attempts
+	// userSum tells the stores whose work the request is. It is zero for the router's own and without authentication.
+	userSum uint32
+	// reportsWork is set if the response must include Response.Work.
+	reportsWork bool
 	// waiting is true once this request counts towards the router's limit on waiting requests. That happens when it
 	// must wait for a retry or a quota, for example.
 	waiting bool
@@ -85,13 +89,9 @@ type flight struct {
 	// releaseMemory frees the reservation for a large value; nil if there is none.
 	releaseMemory func()
 
-	// userSum tells the stores whose work the request is. It is zero for the router's own and without authentication.
-	userSum uint32
 	// freezeID is set for the requests of a job that has frozen its namespace.
 	freezeID uint64
-	// reportsWork is set if the response must include Response.Work.
-	reportsWork bool
-	cost        cost
+	cost     cost
 
 	waits *waits       // nil until the request has met an obstacle
 	trace *flightTrace // nil unless the call is traced
