@@ -9,6 +9,8 @@ import "slices"
 // charges an estimate when it pops an item, and the difference later. A tenant saves up nothing while it is idle, and
 // owes nothing for the time in which it was alone.
 //
+// Push, Pop and Charge take time logarithmic in the tenants that wait. Pop also visits each tenant that it passes over.
+//
 // The zero value is an empty queue. It is not safe for concurrent use.
 type Queue[T any] struct {
 	namespaces shares[shares[[]T]]

@@ -92,6 +92,46 @@ func TestPopPassesOverRefusedTenantsAndKeepsTheOrder(t *testing.T) {
 	}
 }
 
+func TestPopFindsTheLeastChargedAmongManyAndAsksFew(t *testing.T) {
+	const tenants, refused = 1000, 5
+	var q Queue[Units]
+	random, used := rand.New(rand.NewPCG(1, 2)), make([]Units, tenants)
+	charge := func(t Tenant, amount Units) {
+		q.Charge(t, amount)
+		used[t.Namespace] += amount
+	}
+	for id := range uint32(tenants) {
+		fill(&q, Tenant{Namespace: id}, 50, 0)
+	}
+	for id := range uint32(tenants) {
+		charge(Tenant{Namespace: id}, Units(tenants-id))
+	}
+	for step := range 3000 {
+		asked := 0
+		_, tenant, _ := q.Pop(func(t Tenant, _ Units) bool {
+			asked++
+			return t.Namespace >= refused
+		})
+		if least := slices.Min(used[refused:]); tenant.Namespace < refused || used[tenant.Namespace] != least || asked > 2*refused+1 {
+			t.Fatalf("step %d: %v goes next with %d units, after %d questions; the least is %d", step, tenant, used[tenant.Namespace], asked, least)
+		}
+		charge(tenant, Units(random.IntN(1000)))
+		charge(Tenant{Namespace: random.Uint32N(tenants)}, -Units(random.IntN(100)))
+	}
+}
+
+func TestEquallyChargedTenantsTakeTurns(t *testing.T) {
+	var q Queue[Units]
+	for id := range uint32(10) {
+		fill(&q, Tenant{Namespace: id}, 3, 0)
+	}
+	for turn := range uint32(30) {
+		if _, tenant, _ := q.Pop(nil); tenant.Namespace != turn%10 {
+			t.Fatalf("%v has turn %d", tenant, turn)
+		}
+	}
+}
+
 func TestIdleTenantsAreForgotten(t *testing.T) {
 	var q Queue[Units]
 	for id := range uint32(10 * maxDebtors) {
@@ -149,5 +189,17 @@ func BenchmarkHeaviestOfManyTenants(b *testing.B) {
 		cost, tenant, _ := q.Pop(nil)
 		q.Heaviest()
 		q.Charge(tenant, cost)
+	}
+}
+
+func BenchmarkPopAmongManyWaitingTenants(b *testing.B) {
+	var q Queue[Units]
+	for id := range uint32(1000) {
+		q.Push(Tenant{Namespace: id}, Request)
+	}
+	for b.Loop() {
+		cost, tenant, _ := q.Pop(nil)
+		q.Charge(tenant, cost)
+		q.Push(tenant, cost)
 	}
 }
