@@ -42,6 +42,9 @@ type shared struct {
 	// work wakes the stream's goroutine when a watch has work or has ended, or when the send buffer has messages.
 	work  chan struct{}
 	batch batch
+	// senders has an entry for each watch's goroutine that may wait for room in the batch. The others wait here, in order.
+	// If an emptied batch woke thousands, each step of every other request in the router would wait for them to run.
+	senders chan struct{}
 	// working counts the watches that have a goroutine. The stream's goroutine owns "waiting", which has those that need one.
 	working atomic.Int64
 	waiting []*member
@@ -60,7 +63,7 @@ func (h *Hub) Serve(ctx context.Context, stream Stream) error {
 		return kvpb.Error(d)
 	}
 	defer h.buffers.Release(owner, streamBytes)
-	s := &shared{hub: h, stream: stream, work: make(chan struct{}, 1), members: map[uint64]*member{}}
+	s := &shared{hub: h, stream: stream, work: make(chan struct{}, 1), senders: make(chan struct{}, maxSenders), members: map[uint64]*member{}}
 	s.ctx, s.end = context.WithCancelCause(ctx)
 	defer context.AfterFunc(s.ctx, s.signal)()
 	defer context.AfterFunc(h.running, s.signal)()

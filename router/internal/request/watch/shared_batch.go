@@ -16,13 +16,14 @@ const (
 	// maxBatchBytes bounds what is sent as one message of gRPC, unless a single change is larger.
 	maxBatchBytes = 1 << 20
 	messagesField = 1
+	// maxSenders is how many watches may add a message at once when the send buffer is emptied.
+	maxSenders = 4
 )
 
 // batch is the send buffer that all watches of a stream share. A message is encoded as soon as it is added, because
 // the watch reuses the message's struct.
 //
-// The buffer can exceed its size limit by one message per watch, because all waiting watches proceed when it is
-// emptied. That is acceptable: separate streams would also hold one message per watch.
+// The buffer can exceed its size limit by maxSenders messages, because that many watches proceed when it is emptied.
 type batch struct {
 	mu     sync.Mutex
 	chunks []chunk

@@ -136,6 +136,7 @@ func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 			return err
 		}
 		defer s.signal()
+		defer func() { <-s.senders }()
 	}
 	m.unread.Add(int64(r.SizeVT()))
 	s.batch.add(&kvpb.WatchMessage{Id: m.id, Response: r}, charged)
@@ -144,7 +145,7 @@ func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 
 // awaitRoom waits until the watch may send another message. The client must have acknowledged enough earlier
 // messages, and the stream's send buffer must have room. If the router shuts down, the wait for acknowledgements ends
-// with an error.
+// with an error. After a success, the caller must remove its entry from shared.senders.
 //
 // A timeout applies only while a new watch is scanning and sending the existing records. A router allows only a few
 // scans at once, so a stalled client must not keep one open forever.
@@ -164,7 +165,16 @@ func (m *member) awaitRoom() error {
 			return context.Cause(ctx)
 		}
 	}
-	return m.stream.batch.awaitRoom(ctx)
+	select {
+	case m.stream.senders <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	err := m.stream.batch.awaitRoom(ctx)
+	if err != nil {
+		<-m.stream.senders
+	}
+	return err
 }
 
 func (m *member) acknowledge(bytes int64) {
