@@ -25,6 +25,7 @@ const (
 	// If a gRPC connection is slow to become ready, extra connection attempts run in parallel. The pause between
 	// their starts grows from minPause to maxPause, so that a slow server gets few extra connections. The attempts
 	// start after 0.25, 0.5, 1, 2, 4, 6 and 8 seconds. All of them are cancelled once dial.Timeout has passed.
+	// After a slow success, the first pause is longer (see [Conn.connect]).
 	minPause = 250 * time.Millisecond
 	maxPause = 2 * time.Second
 	// connectWait bounds how long Conn.Acquire waits for a connection, because its caller may have another address to
@@ -46,6 +47,8 @@ type Conn struct {
 	current  *channel
 	channels map[*channel]bool // the current gRPC connection, and replaced ones that are still in use
 	closed   bool
+	// firstPause is how long the next search waits before its first spare attempt.
+	firstPause time.Duration
 }
 
 type channel struct {
@@ -66,7 +69,7 @@ func New(target string, options ...grpc.DialOption) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Conn{open: open, channels: map[*channel]bool{}}
+	c := &Conn{open: open, channels: map[*channel]bool{}, firstPause: minPause}
 	c.install(first)
 	return c, nil
 }
@@ -171,7 +174,8 @@ func (c *Conn) Connect() {
 		return
 	}
 	ch.searching = true
-	c.searches.Go(func() { c.search(ch) })
+	pause := c.firstPause
+	c.searches.Go(func() { c.search(ch, pause) })
 }
 
 // Close closes all underlying gRPC connections, and so ends their calls.
@@ -193,13 +197,13 @@ func (c *Conn) Close() error {
 // It stops when ch is ready or has been replaced, or after dial.Timeout.
 //
 // The search continues if ch fails to connect. gRPC then retries ch, but that retry may hang.
-func (c *Conn) search(ch *channel) {
+func (c *Conn) search(ch *channel, firstPause time.Duration) {
 	ctx, cancel := context.WithTimeout(ch.isCurrent, dial.Timeout)
 	defer cancel()
-	for age := minPause; age < dial.Timeout; age += min(age, maxPause) {
+	for age := firstPause; age < dial.Timeout; age += min(age, maxPause) {
 		c.searches.Go(func() { c.trySpare(ctx, ch, age) })
 	}
-	for connect(ctx, ch.ClientConn) == connectivity.TransientFailure && ctx.Err() == nil {
+	for c.connect(ctx, ch.ClientConn) == connectivity.TransientFailure && ctx.Err() == nil {
 		ch.WaitForStateChange(ctx, connectivity.TransientFailure)
 	}
 	c.mu.Lock()
@@ -219,7 +223,7 @@ func (c *Conn) trySpare(ctx context.Context, ch *channel, delay time.Duration) {
 	if err != nil {
 		return // not expected: the same options worked in New
 	}
-	if connect(ctx, spare) != connectivity.Ready || ctx.Err() != nil {
+	if c.connect(ctx, spare) != connectivity.Ready || ctx.Err() != nil {
 		spare.Close()
 		return
 	}
@@ -228,10 +232,18 @@ func (c *Conn) trySpare(ctx context.Context, ch *channel, delay time.Duration) {
 
 // connect makes conn connect, and waits until it succeeds, it fails or ctx ends. It returns the state of conn at that
 // time.
-func connect(ctx context.Context, conn *grpc.ClientConn) connectivity.State {
-	for {
+//
+// A slow success shows a busy server, and not a dead machine. So the next search waits twice as long before it adds attempts.
+// Otherwise the spare handshakes of many clients could keep a server so busy that they all reconnect again and again.
+func (c *Conn) connect(ctx context.Context, conn *grpc.ClientConn) connectivity.State {
+	for began := time.Now(); ; {
 		conn.Connect()
 		state := conn.GetState()
+		if state == connectivity.Ready {
+			c.mu.Lock()
+			c.firstPause = min(max(2*time.Since(began), minPause), maxPause)
+			c.mu.Unlock()
+		}
 		if (state != connectivity.Idle && state != connectivity.Connecting) || !conn.WaitForStateChange(ctx, state) {
 			return state
 		}

@@ -168,3 +168,22 @@ func TestATimeoutReplacesTheChannelOnlyForNewCalls(t *testing.T) {
 		}
 	})
 }
+
+func TestABusyServerGetsFewerSpareAttemptsUntilItIsQuickAgain(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const busy = 3 * time.Second
+		s := newScene(t, busy, busy, busy, busy, busy, busy, busy, 0, silent, 0)
+		for n, want := range []struct {
+			took   time.Duration
+			dialed int32
+		}{{busy, 5}, {busy, 7}, {0, 8}, {250 * time.Millisecond, 10}} {
+			began := time.Now()
+			if err := call(t, s); err != nil || time.Since(began) != want.took || s.dialed.Load() != want.dialed {
+				t.Fatalf("connection %d took %v, with %d attempts so far, want %v: %v", n, time.Since(began), s.dialed.Load(), want, err)
+			}
+			s.slow.Store(true)
+			call(t, s) // Its timeout replaces the channel.
+			s.slow.Store(false)
+		}
+	})
+}
