@@ -18,7 +18,7 @@ import (
 // The job uses the function behind `etcdctl snapshot save`.
 func TestEndToEndATenantSavesASnapshotOfOneMoment(t *testing.T) {
 	skipIfShort(t)
-	c, dir := startEtcdTenantCluster(t), t.TempDir()
+	c, dir := startEtcdTenantCluster(t, 1, 1), t.TempDir()
 	tenant := func(name string) (clientv3.Config, *clientv3.Client) {
 		flags := etcdFlags(c.admin("namespace create " + name + " --etcd --with-cert " + string(c.ca.Dir)))
 		files := tlsconfig.Files{CA: flags["cafile"], Cert: flags["certfile"], Key: flags["keyfile"]}

@@ -25,8 +25,8 @@ type etcdTenantCluster struct {
 	password string
 }
 
-func startEtcdTenantCluster(t *testing.T) etcdTenantCluster {
-	c := &tlsCluster{cluster: planCluster(t, 1, 1), ca: tlstest.NewAuthority(t)}
+func startEtcdTenantCluster(t *testing.T, stores, shards int) etcdTenantCluster {
+	c := &tlsCluster{cluster: planCluster(t, stores, shards), ca: tlstest.NewAuthority(t)}
 	c.drivers, c.node = []*process{c.pd}, c.issueNode("node", authority.Days(365))
 	profile, password := filepath.Join(t.TempDir(), "profile.yaml"), filepath.Join(t.TempDir(), "password")
 	c.must(errors.Join(os.WriteFile(profile, []byte("tls_ca: "+c.node.CA), 0o600), os.WriteFile(password, []byte("secret"), 0o600)))
@@ -64,7 +64,7 @@ func etcdFlags(printed string) map[string]string {
 
 func TestEndToEndEtcdTenantsLogInWithWhatTheirCreationPrints(t *testing.T) {
 	skipIfShort(t)
-	c := startEtcdTenantCluster(t)
+	c := startEtcdTenantCluster(t, 1, 1)
 	admin, password := c.admin, c.password
 	create := "namespace create k8s --etcd --with-cert " + string(c.ca.Dir)
 	printed := admin(create)
