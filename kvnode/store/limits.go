@@ -209,6 +209,8 @@ const (
 	smallPageRecords = 256
 	// sparePages is how many pages of a lane may run beyond its limit, each for a tenant that has no other page running.
 	sparePages = 3
+	// maxPassingPages is how many small pages may start ahead of a waiting large one.
+	maxPassingPages = 16
 	// sharedReadsMs is how long after a tenant's last request the others' pages leave a core free.
 	sharedReadsMs = 60_000
 	// A store with one core gets a [spareProcessor] after spareAfterTicks with pages, until spareForTicks without.

@@ -18,7 +18,7 @@ import (
 //
 //   - Quick reads run in batches, in their order of arrival. If they exceed one batch, their tenants take turns.
 //   - Pages run one to a batch, after its quick reads, and their tenants always take turns. Small pages have a lane of
-//     their own, so that they pass the large ones of the same tenant.
+//     their own, so that they pass the large ones of the same tenant. After maxPassingPages of them, a large one goes first.
 //
 // A lone tenant's pages may take all readers but a few. While several tenants use the store, further pages of one tenant
 // leave a core free, so another's first page starts at once.
@@ -38,6 +38,8 @@ type readQueue struct {
 	arrived []*Request
 	lanes   [readLanes]work.Queue[*Request]
 	running []readTurn
+	// passed counts the small pages that have started ahead of waiting large ones, since a large one last started.
+	passed int
 }
 
 type readLane uint8
@@ -100,11 +102,9 @@ func (q *readQueue) next(empty []*Request, batchSize func(waiting int) int) (bat
 	for quick.Len() > 0 && len(batch) < most {
 		batch = append(batch, q.pop(quickReads, nil, now))
 	}
-	for lane := smallPages; lane <= largePages && turn.lane == noLane; lane++ {
-		if page := q.nextPage(lane, now); page != nil {
-			batch, turn = append(batch, page), readTurn{lane, page.tenant}
-			q.running = append(q.running, turn)
-		}
+	if page := q.nextPage(now); page != nil {
+		batch, turn = append(batch, page), readTurn{page.lane, page.tenant}
+		q.running = append(q.running, turn)
 	}
 	if quick.Len() > 0 || (turn.lane != noLane && q.pages() > 0) {
 		q.signal.notify()
@@ -141,8 +141,27 @@ func (q *readQueue) sort(batch []*Request, allFit bool) []*Request {
 	return batch
 }
 
-// nextPage returns nil if no page of the lane may start.
-func (q *readQueue) nextPage(lane readLane, nowMs uint64) *Request {
+// nextPage returns nil if no page may start.
+func (q *readQueue) nextPage(nowMs uint64) *Request {
+	first, second := smallPages, largePages
+	if q.passed >= maxPassingPages {
+		first, second = second, first
+	}
+	page := q.nextOfLane(first, nowMs)
+	if page == nil {
+		page = q.nextOfLane(second, nowMs)
+	}
+	if page == nil {
+		return nil
+	}
+	q.passed++
+	if page.lane == largePages || q.lanes[largePages].Len() == 0 {
+		q.passed = 0
+	}
+	return page
+}
+
+func (q *readQueue) nextOfLane(lane readLane, nowMs uint64) *Request {
 	running := len(q.running)
 	if q.lanes[lane].Len() == 0 || running >= max(1, q.readers-1) { // The last reader is for quick reads.
 		return nil

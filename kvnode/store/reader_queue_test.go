@@ -100,6 +100,26 @@ func TestSmallReadsPassTheLargePagesOfTheirOwnTenant(t *testing.T) {
 	}
 }
 
+func TestSmallPagesDoNotStarveLargeOnes(t *testing.T) {
+	for _, readers := range []int{1, 4, 16} {
+		x := newQueueRig()
+		x.readers = readers
+		x.add(greedyReader, 1000, pageOfAtMost(10))
+		x.start()
+		for range 3 {
+			large, passed := x.add(greedyReader, 1, pageOfAtMost(0)), 0
+			for x.endOldest(); !slices.Contains(x.start(), large); x.endOldest() {
+				if passed++; passed > maxPassingPages {
+					t.Fatalf("with %d readers, %d small pages pass a large one", readers, passed)
+				}
+			}
+			if passed == 0 {
+				t.Errorf("with %d readers, no small page passes a large one", readers)
+			}
+		}
+	}
+}
+
 func TestAGetPassesAnotherTenantsBacklogOfGets(t *testing.T) {
 	x := newQueueRig()
 	x.add(greedyReader, 5000, getCall("k"))
