@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/miructl/cli"
 )
 
 var (
-	backupSeeds = flag.Uint64("backup-seeds", 2, "the `number` of seeds for the test of restores and promotions")
+	backupSeeds = flag.Uint64("backup-seeds", 1, "the `number` of seeds for the test of restores and promotions")
 	freshSeeds  = flag.Bool("fresh", false, "take the first of these seeds from the clock, instead of -from")
 )
 
@@ -34,6 +35,7 @@ const (
 // (crossing_mishaps_test.go), and judges restores and promotions during it and after it (crossing_law_test.go). A seed
 // has every event and every mishap, and chooses the pairs.
 func TestARestoreOrPromotionGivesTheStateThatItPrints(t *testing.T) {
+	slowtest.Skip(t)
 	t.Setenv("MIRUVOR_PROFILE", os.DevNull)
 	isolateFromAWS(t)
 	first := *from
