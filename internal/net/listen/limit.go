@@ -34,7 +34,7 @@ func (c *Limited) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		if slot := c.shares.Admit(nc); slot != nil {
-			return &countedConn{Conn: nc, remote: &remoteAddr{nc.RemoteAddr(), slot}, release: slot.Release}, nil
+			return &countedConn{Conn: nc, remote: newRemoteAddr(nc, slot), release: slot.Release}, nil
 		}
 		c.rejected.Add(1)
 		if tryIncrement(&c.surplus, maxSurplus) {
@@ -56,7 +56,7 @@ func (c *Limited) newSurplus(nc net.Conn) net.Conn {
 		timer.Stop()
 		uncount()
 	}
-	return &countedConn{Conn: nc, remote: &remoteAddr{Addr: nc.RemoteAddr()}, release: release}
+	return &countedConn{Conn: nc, remote: newRemoteAddr(nc, nil), release: release}
 }
 
 func tryIncrement(count *atomic.Int64, limit int64) bool {
@@ -99,7 +99,16 @@ type remoteAddr struct {
 	net.Addr
 
 	slot *Slot // nil for a connection beyond the limit
+	text string
 }
+
+func newRemoteAddr(nc net.Conn, slot *Slot) *remoteAddr {
+	addr := nc.RemoteAddr()
+	return &remoteAddr{addr, slot, addr.String()}
+}
+
+// String allocates nothing, because a router checks the address at each gRPC call.
+func (a *remoteAddr) String() string { return a.text }
 
 // Surplus reports whether the connection with this remote address exceeds the connection limit.
 func Surplus(a net.Addr) bool {

@@ -3,6 +3,7 @@ package listen_test
 import (
 	"io"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/net/listen"
@@ -30,6 +31,10 @@ func TestConnectionOverTheLimitIsMarkedSurplus(t *testing.T) {
 		return server
 	}
 	first := accept()
+	remote, text := first.RemoteAddr(), ""
+	if n := testing.AllocsPerRun(100, func() { text = remote.String() }); n > 0 || !strings.HasPrefix(text, "127.0.0.1:") {
+		t.Errorf("the client's address is %q, and takes %v allocations", text, n)
+	}
 	if accept(); listen.Surplus(first.RemoteAddr()) {
 		t.Error("there is room for two")
 	}
