@@ -103,9 +103,8 @@ func (t *trackedCall) end(response any, err error) {
 	if err != nil {
 		response = nil
 	}
-	var few [4]load.Use
-	uses := appendUses(few[:0], t.request, response, false)
-	if pick, ok := t.config.Recorder.Pick(len(uses), t.tally.Extra()); ok {
+	key, uses := countUses(t.request, response)
+	if pick, ok := t.config.Recorder.Pick(uses, t.tally.Extra()); ok {
 		q := load.Request{Uses: appendUses(nil, t.request, response, true)}
 		q.Uses[0].Bytes += t.streamedBytes
 		q.Refused = code != codes.OK && code != codes.Unavailable && code != codes.DeadlineExceeded
@@ -114,7 +113,7 @@ func (t *trackedCall) end(response any, err error) {
 		}
 		t.config.Recorder.Add(pick, t.caller, q)
 	}
-	t.reportIfSlow(uses[0].Key, code)
+	t.reportIfSlow(key, code)
 }
 
 // sample counts a response with events for the watched key or prefix.
@@ -151,6 +150,15 @@ func (t *trackedCall) reportIfSlow(key []byte, code codes.Code) {
 	s.Call, s.TookUs = t.method, max(s.TookUs, took.Microseconds())
 	s.RouterUs = s.TookUs - s.WireUs - s.StoreUs
 	t.config.Recorder.AddSlow(t.caller, key, s)
+}
+
+// countUses returns the first key and the number of a request's uses. Only a Txn needs memory for that.
+func countUses(request, response any) (first []byte, n int) {
+	if _, isTxn := request.(*pb.TxnRequest); !isTxn {
+		return useOf(request).Key, 1
+	}
+	uses := appendUses(make([]load.Use, 0, 4), request, response, false)
+	return uses[0].Key, len(uses)
 }
 
 // appendUses adds what a request reads and writes, and at least one element. Only a sampled call needs the sizes.
