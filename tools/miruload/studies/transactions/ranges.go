@@ -129,11 +129,11 @@ func (on *system) commitLoad(name string, callers int, kind commitKind) *runner.
 	return l
 }
 
-// snapshots measures the scan of a snapshot, beside a loose scan and beside etcd's pages at one revision.
+// snapshots measures the scan of one state and that of a snapshot, beside a loose scan and beside etcd's pages at one revision.
 func (s *study) snapshots(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "Scans of a snapshot", Numbers: 1,
-		Intro: fmt.Sprintf("One caller of a Go client reads %s keys with values of %d bytes, and takes and releases a snapshot for each scan. "+
+		Intro: fmt.Sprintf("One caller of a Go client reads %s keys with values of %d bytes, and takes and releases each snapshot. "+
 			"etcd's client reads pages of %s keys at one revision. The rate and the CPU time are per key, and the latency is per scan.",
 			report.Count(float64(s.ScanKeys)), len(value), report.Count(target.EtcdPage)),
 	}
@@ -160,7 +160,13 @@ func (s *study) snapshots(ctx context.Context) (result.Table, error) {
 		}
 		loose := ours.scanLoad("loose scan of "+keys.where, keys.prefix, s.ScanKeys, scan)
 		snapshot := ours.scanLoad("snapshot of "+keys.where, keys.prefix, s.ScanKeys, ours.kv.ScanSnapshot)
-		rows = append(rows, comparedLoad{loose, nil, etcd}, comparedLoad{snapshot, loose, etcd})
+		within, err := s.Connect(ctx, "miruvor", target.Options{Endpoints: ours.Endpoints("miruvor"), Prefix: keys.prefix})
+		if err != nil {
+			return table, err
+		}
+		oneState := ours.scanLoad("scan of one state of "+keys.where, keys.prefix, s.ScanKeys,
+			func(ctx context.Context, prefix []byte) (int, error) { return within.Scan(ctx, prefix, 0) })
+		rows = append(rows, comparedLoad{loose, nil, etcd}, comparedLoad{oneState, loose, etcd}, comparedLoad{snapshot, loose, etcd})
 	}
 	return s.measureRows(ctx, table, "loose scan", append(rows, comparedLoad{load: etcd})...)
 }
