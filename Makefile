@@ -74,7 +74,7 @@ RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70a
 LAST_RELEASE := $(lastword $(RELEASED))
 # The last release that does not support level.Oldest.
 BELOW_FLOOR := e8b9238f3313d4104adbde77426aa0ac74a35514
-# The commit that `make two-releases` upgrades from, and the tests that it runs.
+# The commit that `make counts` compares with and `make two-releases` upgrades from, and the tests that the latter runs.
 BEFORE   ?= $(LAST_RELEASE)
 UPGRADES ?= TwoReleases
 
@@ -526,7 +526,7 @@ settings = $(strip $(foreach v,$1,$(if $(and $(filter command environment,$(orig
 release-check release-status: export STEP_FORM = short
 release-check release-status long-check: export STEP_SETTINGS = $(strip $(shell $(GO) env GOVERSION) DIST_ROCKSDB=$(DIST_ROCKSDB) \
 	$(call settings,ROCKSDB SHORT SLOW_TESTS PKG RUN REPEATS FLAKE_TIME E2E SCENARIOS SEEDS FROM MODEL FUZZTIME MUTANTS MUTANT_SEEDS CHAOS_MUTANTS) \
-	$(call settings,ROUNDS STORAGE_ROUNDS PAIRS PAIR_SEEDS INCREMENTS JOBS SSH_STORES BEFORE UPGRADES RACE))
+	$(call settings,ROUNDS STORAGE_ROUNDS PAIRS PAIR_SEEDS INCREMENTS JOBS SSH_STORES BEFORE UPGRADES RACE BENCH_FLAGS))
 
 release-check: ## The gate of a release: a short form of every long check; needs root and FUSE. Skips what has passed, unless FRESH=1.
 long-check: ## The same steps at their full size, which take many hours. The workflows run them weekly.
@@ -566,10 +566,13 @@ publish: tag-check ## Push IMAGE, and upload dist/ to a draft release on GitHub;
 	scripts/publish '$(IMAGE_NAME)' $(VERSION)
 
 ##@ Measure
-.PHONY: bench bench-diff microbench
+.PHONY: bench bench-diff counts microbench
 
 bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: overview, targets, sweep, big, full, scan, scripts, redis, durability, capacity, transactions, collections, fairness, failover, moves, watch, etcd-api, etcd-large, etcd-tenants, recording or backup.
 	PATH="$(TOOLS):$$PATH" bin/miruload $(STUDY) $(STUDY_FLAGS_$(STUDY)) $(BENCH_FLAGS)
+
+counts: build ## Fail if a common call takes more allocations, messages or syncs than in the commit BEFORE (the last release).
+	before=$$(scripts/build-commit $(BEFORE)) && bin/miruload counts --before "$$before" $(BENCH_FLAGS)
 
 bench-diff: deps $(BENCHSTAT) ## Compare the Go benchmarks of PKG (./...) with the commit BASE (origin/main or main).
 	@$(WITH_ROCKSDB) scripts/bench-diff $(BENCHSTAT) $(BASE) $(BENCH_COUNT) $(BENCH_TIME) '$(BENCH)' $(PKG)

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/big"
 	"github.com/miruvor/miruvor/tools/miruload/studies/capacity"
 	"github.com/miruvor/miruvor/tools/miruload/studies/collections"
+	"github.com/miruvor/miruvor/tools/miruload/studies/counts"
 	"github.com/miruvor/miruvor/tools/miruload/studies/durability"
 	"github.com/miruvor/miruvor/tools/miruload/studies/etcdapi"
 	"github.com/miruvor/miruvor/tools/miruload/studies/failover"
@@ -38,6 +39,7 @@ var studies = []func(*runner.Runner) runner.Study{
 	big.FullStudy,
 	capacity.Study,
 	collections.Study,
+	counts.Study,
 	durability.Study,
 	etcdapi.Study,
 	etcdapi.LargeStudy,

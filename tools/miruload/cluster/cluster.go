@@ -20,8 +20,8 @@ type Cluster struct {
 	Processes []usage.Process
 	// Machines describes each machine that is reached by ssh.
 	Machines []string
-	// StoreMetrics has the metrics addresses of the stores that Daemons has started.
-	StoreMetrics []string
+	// StoreMetrics and RouterMetrics have the metrics addresses of the stores and routers that Daemons has started.
+	StoreMetrics, RouterMetrics []string
 
 	endpoints func(target string) []string
 	combined  Router   // the router in the first store's process, if Layout.Combined is set

@@ -299,7 +299,7 @@ func (s *starter) startRouters(ctx context.Context) error {
 			return err
 		}
 		grpc, redis, etcd = append(grpc, router.GRPC), append(redis, router.Redis), append(etcd, router.Etcd)
-		http = append(http, router.HTTP)
+		http, c.RouterMetrics = append(http, router.HTTP), append(c.RouterMetrics, router.Metrics)
 	}
 	c.endpoints = func(target string) []string {
 		return map[string][]string{"miruvor": grpc, "miruvor-unary": grpc, "miruvor-redis": redis, "miruvor-http": http, "etcd": etcd}[target]
