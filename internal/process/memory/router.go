@@ -136,7 +136,10 @@ func (r *Router) defaultClients(total Size) int {
 // Ballast returns the size of an allocation that the router keeps but never touches, so that it takes no physical
 // memory. Go collects garbage whenever the heap has doubled, and a router's live heap can be as small as 4 MiB. Each
 // collection stops all cores twice, so the ballast spaces the collections by the number of cores.
-func (r *Router) Ballast() Size { return min(Size(r.Cores)*2*MiB, r.total/128) }
+//
+// A collection also scans the stacks of gRPC's idle workers, and shrinks them. On two cores, collecting and regrowing
+// took 11% of the CPU of a unary get with a ballast of 4 MiB, and 3% with 16 MiB.
+func (r *Router) Ballast() Size { return min(max(16*MiB, Size(r.Cores)*2*MiB), r.total/128) }
 
 // MaxLive returns the live heap size at which the router is about to run out of memory: 80% of Go's memory limit.
 // Above that size, the router stops granting more memory to its budgets.

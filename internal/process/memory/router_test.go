@@ -63,7 +63,7 @@ func TestTheBallastGrowsWithTheCoresWithinTheMemory(t *testing.T) {
 		totalMiB Size
 		cores    int
 		wantMiB  Size
-	}{{4096, 2, 4}, {4096, 64, 32}, {256, 64, 2}, {256 << 10, 64, 128}} {
+	}{{4096, 2, 16}, {1024, 2, 8}, {4096, 64, 32}, {256, 64, 2}, {256 << 10, 64, 128}} {
 		r := Router{Cores: c.cores}
 		if r.Divide(c.totalMiB * MiB); r.Ballast() != c.wantMiB*MiB {
 			t.Errorf("%+v: %v", c, r.Ballast())
