@@ -38,6 +38,8 @@ const (
 	StagedCommits Level = 16
 	// StringDrafts lets each piece of a large string, or of a large edit, write its own nodes.
 	StringDrafts Level = 16
+	// MovedHomes lets a session's outcome name another shard as the home of a transaction, which older routers would not follow.
+	MovedHomes Level = 16
 
 	// Oldest is the floor: the lowest level at which this build serves. It applies the entries of all lower levels, and
 	// raises a cluster to the floor before it serves anything.

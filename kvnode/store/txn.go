@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/redislimit"
@@ -19,7 +20,7 @@ import (
 //	txn.go            which steps are admitted
 //	response_sync.go  their responses wait until they are durable
 //	txn_locks.go      other requests wait for locks
-//	txn_precedence.go transactions that a locked range has aborted go first
+//	txn_precedence.go transactions that a lock has aborted go first
 //	txn_flush.go      a flush deletes in many entries
 //	txn_drain.go      a shard stops taking parts, for a split or a backup
 //	txn_reads.go      reads of many keys that need no lock; the list of open transactions
@@ -134,7 +135,7 @@ func (wt *workerTxns) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail 
 		}
 		h.txns.preparing.Add(1)
 	}
-	h.txns.precedences.noteStep(c, r.beganUs())
+	h.txns.precedences.noteStep(c, r.beganUs(), r.Call.GetTxnFinish().GetBackground())
 	wt.store.responseSyncer.expect()
 	r.proposal.Done = stepDone
 	return nil
@@ -177,6 +178,10 @@ func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command, beganUs
 	case h.txns.heldKeyOf(c) != nil, h.txns.precedences.precede(c, beganUs, s.config.Raft.Elapsed()):
 		s.metrics.txns.refusedForWrite.Inc()
 		return busy(h.shard, 1, "an earlier write waits for a key of the transaction in shard %v", h.shard)
+	}
+	if key := h.txns.precedences.reservedKey(c, beganUs); key != nil && !c.IsFlush() {
+		s.metrics.txns.refusedForWrite.Inc()
+		return h.refuseReserved(key)
 	}
 	return nil
 }
@@ -239,6 +244,9 @@ func stepDone(p *fsm.Proposal) {
 	}
 	r.reportPrecedence()
 	response := responseOf(r, &p.Command, &p.Outcome)
+	if lock := cmp.Or(response.GetError().GetLock(), response.GetTxnDecide().GetLock()); lock != nil {
+		lock.HomesMove = h.homesMove()
+	}
 	// If this step of the transaction was refused, respond as for an ordinary write. Only a successful step may have
 	// to wait for a disk sync, because later steps rely on it.
 	if p.Outcome.Refusal != 0 {

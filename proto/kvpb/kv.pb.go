@@ -4394,7 +4394,10 @@ type TxnPart struct {
 	Batch bool `protobuf:"varint,3,opt,name=batch,proto3" json:"batch,omitempty"`
 	// When the transaction's first attempt began, in microseconds since 1970. It decides who goes first
 	// at a locked range. Zero in the first attempt of a transaction without ranges.
-	BeganUs       uint64 `protobuf:"varint,4,opt,name=began_us,json=beganUs,proto3" json:"began_us,omitempty"`
+	BeganUs uint64 `protobuf:"varint,4,opt,name=began_us,json=beganUs,proto3" json:"began_us,omitempty"`
+	// The transaction comes back as soon as a lock that has aborted it is released. So it may go
+	// before younger ones at a locked key too.
+	InLine        bool `protobuf:"varint,5,opt,name=in_line,json=inLine,proto3" json:"in_line,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4455,6 +4458,13 @@ func (x *TxnPart) GetBeganUs() uint64 {
 		return x.BeganUs
 	}
 	return 0
+}
+
+func (x *TxnPart) GetInLine() bool {
+	if x != nil {
+		return x.InLine
+	}
+	return false
 }
 
 // TxnResult is the result of one operation. Its meaning depends on the operation, which the router
@@ -5462,14 +5472,16 @@ func (*TxnForgetResponse) Descriptor() ([]byte, []int) {
 // TxnLock is a lock that a request has met.
 type TxnLock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The holder.
+	// The holder. It has no ID if the key is only reserved for an older transaction.
 	Attempt *TxnAttempt `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Since its part was prepared.
 	AgeMs uint64 `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	// Of the locked key.
 	Hash uint32 `protobuf:"fixed32,3,opt,name=hash,proto3" json:"hash,omitempty"`
 	// The locked key, if it is known.
-	Key           []byte `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
+	Key []byte `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
+	// All routers of the cluster follow a transaction whose home has moved.
+	HomesMove     bool `protobuf:"varint,5,opt,name=homes_move,json=homesMove,proto3" json:"homes_move,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5530,6 +5542,13 @@ func (x *TxnLock) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *TxnLock) GetHomesMove() bool {
+	if x != nil {
+		return x.HomesMove
+	}
+	return false
 }
 
 // FetchRequest is a linearizable read of keys of one shard. A second one shows whether they have
@@ -14210,12 +14229,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"TxnAttempt\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04home\x18\x02 \x01(\aR\x04home\x12\x19\n" +
-	"\blimit_ms\x18\x03 \x01(\x04R\alimitMs\"}\n" +
+	"\blimit_ms\x18\x03 \x01(\x04R\alimitMs\"\x96\x01\n" +
 	"\aTxnPart\x12+\n" +
 	"\x03txn\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnRequestR\x03txn\x12\x14\n" +
 	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x12\x14\n" +
 	"\x05batch\x18\x03 \x01(\bR\x05batch\x12\x19\n" +
-	"\bbegan_us\x18\x04 \x01(\x04R\abeganUs\"\xdc\x02\n" +
+	"\bbegan_us\x18\x04 \x01(\x04R\abeganUs\x12\x17\n" +
+	"\ain_line\x18\x05 \x01(\bR\x06inLine\"\xdc\x02\n" +
 	"\tTxnResult\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x18\n" +
 	"\aexisted\x18\x02 \x01(\bR\aexisted\x12\x18\n" +
@@ -14301,12 +14321,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x11previous_versions\x18\x02 \x03(\x04R\x10previousVersions\"I\n" +
 	"\x10TxnForgetRequest\x125\n" +
 	"\battempts\x18\x01 \x03(\v2\x19.miruvor.kv.v1.TxnAttemptR\battempts\"\x13\n" +
-	"\x11TxnForgetResponse\"{\n" +
+	"\x11TxnForgetResponse\"\x9a\x01\n" +
 	"\aTxnLock\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\x12\x12\n" +
 	"\x04hash\x18\x03 \x01(\aR\x04hash\x12\x10\n" +
-	"\x03key\x18\x04 \x01(\fR\x03key\"\xe0\x01\n" +
+	"\x03key\x18\x04 \x01(\fR\x03key\x12\x1d\n" +
+	"\n" +
+	"homes_move\x18\x05 \x01(\bR\thomesMove\"\xe0\x01\n" +
 	"\fFetchRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1f\n" +
 	"\vomit_values\x18\x02 \x01(\bR\n" +

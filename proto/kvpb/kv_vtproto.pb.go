@@ -3521,6 +3521,16 @@ func (m *TxnPart) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.InLine {
+		i--
+		if m.InLine {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.BeganUs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BeganUs))
 		i--
@@ -4527,6 +4537,16 @@ func (m *TxnLock) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.HomesMove {
+		i--
+		if m.HomesMove {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
 	}
 	if len(m.Key) > 0 {
 		i -= len(m.Key)
@@ -14657,6 +14677,9 @@ func (m *TxnPart) SizeVT() (n int) {
 	if m.BeganUs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.BeganUs))
 	}
+	if m.InLine {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -15028,6 +15051,9 @@ func (m *TxnLock) SizeVT() (n int) {
 	l = len(m.Key)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.HomesMove {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -26504,6 +26530,26 @@ func (m *TxnPart) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 					break
 				}
 			}
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field InLine", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.InLine = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -29091,6 +29137,26 @@ func (m *TxnLock) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				m.Key = []byte{}
 			}
 			iNdEx = postIndex
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HomesMove", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.HomesMove = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -28,6 +28,8 @@ type attempt struct {
 	division *write.Division
 	home     parts.Pin
 	stage    stage
+	// forward is sent beside the TxnPrepare requests if the attempt moves the home, and is nil once it has succeeded.
+	forward *forward
 	// others have been sent their TxnPrepare. Only a wide attempt has any that are unsent.
 	others, unsent []participant
 	// thenBytes and elseBytes are the total sizes of the values in the TxnPrepare responses, for the transaction's
@@ -83,11 +85,18 @@ func (t *Txn) beginAttempt() phase {
 		}
 		p.Message.Txn = part
 	}
+	forward := t.placeHome(division)
+	if !t.takeTurn(division) {
+		return nil
+	}
+	if forward != nil {
+		forward.send(t)
+	}
 	t.result.Attempts++
 	t.result.LockedRead = !t.writes() && !t.hasRanges
 	home := division.Parts[0]
 	a := &attempt{
-		id: t.coordinator.newAttempt(home.Hash, t.wideParts, t.now), division: division,
+		id: t.coordinator.newAttempt(home.Hash, t.wideParts, t.now), division: division, forward: forward,
 		home: parts.PinOf(t.table.Shard(home.Shard)), unsent: make([]participant, len(division.Parts)-1),
 	}
 	for i, p := range division.Parts[1:] {
@@ -161,7 +170,7 @@ func (a *attempt) awaitPrepares(t *Txn) {
 		}
 	}
 	a.sendPrepares(t, preparingBytes)
-	if prepared < len(a.others) {
+	if !a.awaitForward(t) || prepared < len(a.others) {
 		return
 	}
 	decide := a.division.Decide(a.id)
@@ -277,7 +286,10 @@ func (a *attempt) handleDecision(t *Txn, got *kvpb.TxnDecision) {
 	a.decision = got
 	a.stage = finishing
 	switch {
+	case t.followForward(a.division, got):
+		t.retry(kvpb.Detail(kvpb.Reason_REASON_BUSY, "an earlier try has moved the transaction to another shard; this one wrote nothing: try again"))
 	case got.Outcome != nil, got.Committed && t.writes():
+		t.leaveLines()
 		if !a.awaitsVersions(t) {
 			t.answer(a.division.Response(got))
 			a.background = t.call.Request.SizeVT()+a.thenBytes+a.elseBytes <= maxBackgroundBytes
@@ -289,7 +301,7 @@ func (a *attempt) handleDecision(t *Txn, got *kvpb.TxnDecision) {
 	case got.SessionExpired:
 		t.answer(a.division.Response(got))
 	case got.Lock != nil:
-		a.noteLock(t, got.Lock)
+		t.noteLock(got.Lock)
 		t.conflict(got.Lock)
 	case a.ask != nil:
 		a.abort(t, a.decide)
@@ -335,12 +347,6 @@ func (a *attempt) abort(t *Txn, failed *Step) {
 	}
 }
 
-func (a *attempt) noteLock(t *Txn, lock *kvpb.TxnLock) {
-	if t.coordinator.IsAbandoned(lock) {
-		t.work.Resolve = append(t.work.Resolve, lock)
-	}
-}
-
 // finish sends TxnFinish to each shard that may have prepared the transaction, and reports whether all these requests
 // have ended. The next attempt must wait until then, or it would run into this attempt's locks.
 func (a *attempt) finish(t *Txn) bool {
@@ -369,7 +375,7 @@ func (a *attempt) end(t *Txn) {
 	for _, p := range a.others {
 		switch {
 		case p.finish == nil:
-			a.noteLock(t, p.prepare.err.GetLock())
+			t.noteLock(p.prepare.err.GetLock())
 		case p.finish.succeeded():
 			p.Finished = p.finish.response.GetTxnFinish()
 		// If the client's deadline has cut the TxnFinish request short, send it again with a new deadline.

@@ -40,6 +40,16 @@ const (
 	maxRangePause = 200 * time.Millisecond
 )
 
+// Limits of the lines in lines.go.
+const (
+	maxLines = 1024
+	// lineLingers is how long an empty line stays. Transactions that share their steps all end at once, and would
+	// otherwise have to meet at a lock again.
+	lineLingers = time.Second
+	// A transaction stops waiting when 1/lastShare of its time is left.
+	lastShare = 10
+)
+
 // Limits of the wide transactions in wide.go.
 const (
 	// wideTimes multiplies Config.Limit for a wide attempt. The product must stay well below command.MaxTxnAhead.

@@ -12,20 +12,28 @@ import (
 )
 
 // Coordinator creates the state machines that run a router's transactions (Txn) and clean up abandoned ones
-// (Resolver). It remembers what they have learned about the stores' clocks. It is safe for concurrent use.
+// (Resolver). It remembers what they have learned about the stores' clocks and busy keys. It is safe for concurrent use.
 type Coordinator struct {
 	config Config
 	// aheadMs is the estimated clock offset in milliseconds: the stores' time minus the router's time.
 	aheadMs atomic.Int64
+	lines   lines
 }
 
 // NewCoordinator returns a Coordinator that knows nothing of the stores yet.
-func NewCoordinator(c Config) *Coordinator { return &Coordinator{config: c.withDefaults()} }
+func NewCoordinator(c Config) *Coordinator {
+	c = c.withDefaults()
+	return &Coordinator{config: c, lines: lines{longestTurn: c.ResolveAfter, byHash: map[partition.Hash]*line{}}}
+}
 
 // IsAbandoned reports whether a lock is so old that the router should start a Resolver to release it. It returns
 // false for nil.
 func (c *Coordinator) IsAbandoned(lock *kvpb.TxnLock) bool {
-	return lock.GetAttempt() != nil && lock.AgeMs >= uint64(c.config.ResolveAfter.Milliseconds()) && !c.spares(lock.Attempt, lock.AgeMs)
+	return lock.GetAttempt() != nil && c.isOld(lock) && !c.spares(lock.Attempt, lock.AgeMs)
+}
+
+func (c *Coordinator) isOld(lock *kvpb.TxnLock) bool {
+	return lock.AgeMs >= uint64(c.config.ResolveAfter.Milliseconds())
 }
 
 // newAttempt returns a commit attempt with a random ID. The attempt's time limit is computed from the router's

@@ -8,6 +8,8 @@
 //	the transaction             runs as                                     file
 //	lies in one shard           one log entry (T1)                          single.go
 //	writes in several shards    prepare, decide, finish, forget (X2)        attempt.go
+//	meets a lock                a wait in line, then the same steps (X66)   turn.go, lines.go
+//	writes a busy key           the same steps, with that key's home (X67)  home.go
 //	only reads                  two fetches; with locks if they fail (X12)  read.go
 //	compares a range            one entry, or locks in its shards (X36)     single.go, attempt.go
 //	is wide, or has many ranges the same steps, with more time (X50, X36)   wide.go

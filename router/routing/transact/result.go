@@ -13,6 +13,7 @@ func (t *Txn) answer(r *kvpb.Response) {
 		return
 	}
 	t.answered = true
+	t.leaveLines()
 	if r.GetError().GetReason() != kvpb.Reason_REASON_BUSY {
 		t.result.Conflict = nil
 	}
@@ -71,11 +72,20 @@ func (t *Txn) conflict(lock *kvpb.TxnLock) {
 	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "other transactions had locked its %s in %d of %d attempts; nothing was written: try again, or %s",
 		locked, t.result.Conflicts, t.result.Attempts, remedy)
 	d.Shard = uint64(t.table.FindHash(partition.Hash(lock.Hash)).Shard)
-	if t.doubt == nil && t.call.MaxAborts > 0 && t.result.Conflicts >= t.call.MaxAborts {
+	switch {
+	case t.doubt == nil && t.call.MaxAborts > 0 && t.result.Conflicts >= t.call.MaxAborts:
 		t.fail(d)
-		return
+	case t.takesTurns() && !t.coordinator.isOld(lock):
+		t.lineUp(lock, d)
+	default:
+		t.retry(d)
 	}
-	t.retry(d)
+}
+
+func (t *Txn) noteLock(lock *kvpb.TxnLock) {
+	if t.coordinator.IsAbandoned(lock) {
+		t.work.Resolve = append(t.work.Resolve, lock)
+	}
 }
 
 // mayPass reports whether an error may be temporary, so that another attempt can succeed.

@@ -29,6 +29,9 @@ type Work struct {
 	// Coordinator.Resolve, to have it released.
 	Resolve []*kvpb.TxnLock
 	Steps   []*Step
+	// Wake has the Call.Wake of the transactions whose turn has come. The caller must call each, and hold no lock
+	// meanwhile. Their steps then follow those that release this transaction's locks.
+	Wake []func()
 	// Result is the result for the client. A Txn returns it exactly once, and may return further steps afterwards.
 	Result *Result
 	// Forget, if set, identifies a transaction whose stored commit decision is no longer needed, because all its

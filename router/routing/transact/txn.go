@@ -23,6 +23,8 @@ type Call struct {
 	// In a client's session, that retry could apply the write twice, because the client may have sent it before. So
 	// the client gets CLOCK_SKEW instead.
 	OwnSession bool
+	// Wake must lead to a call of Next. Without it the transaction waits in no line, and only pauses after a conflict (X66).
+	Wake func()
 	Options
 }
 
@@ -87,7 +89,8 @@ type Result struct {
 // Invariants:
 //
 //   - The writes are never applied twice. Every commit request has the same session and sequence number, and is
-//     routed by the same key hash. So the receiving shard recognizes a duplicate, even after a split (X10).
+//     routed by the same key hash, or follows the forward that is stored there (X67). So the receiving shard
+//     recognizes a duplicate, even after a split (X10).
 //   - The result is a refusal only if no commit request has taken effect, and none ever will.
 //   - The result is ready no later than Call.Deadline, because it depends on no request with a later deadline.
 type Txn struct {
@@ -101,6 +104,9 @@ type Txn struct {
 	// beganUs is when the first attempt over shards began, by the stores' time. attemptAt is when the latest phase did.
 	beganUs   uint64
 	attemptAt time.Time
+	turn      turn
+	// home is the hash at which the next attempt is decided. It is nil until a forward was tried or found (X67).
+	home *partition.Hash
 
 	// "phase" is what the transaction is doing now. It is nil during the pause before a retry.
 	phase    phase
@@ -127,7 +133,7 @@ type Txn struct {
 }
 
 // phase is what a transaction is currently doing: reading without locks, running in one shard, committing across
-// shards, or waiting for a leader.
+// shards, or waiting for a leader or a lock.
 type phase interface {
 	// advance handles the responses that have arrived, and may send further requests. It returns true when this phase
 	// of the transaction is over.
@@ -179,7 +185,7 @@ func (t *Txn) Next(now time.Time, table *routes.Table) Work {
 		if t.answered {
 			break
 		}
-		if now.Before(t.resumeAt) && !t.canceled {
+		if t.isPaused() {
 			t.work.WakeAt = t.resumeAt
 			break
 		}
@@ -207,7 +213,11 @@ func (t *Txn) plan() phase {
 		return t.beginSingle(route, oneHash)
 	}
 	if route, key := t.leaderless(); route != nil {
+		t.leaveLines()
 		return t.beginLeaderWait(route, key)
+	}
+	if len(t.turn.lockedKey) > 0 {
+		return t.beginLockWait()
 	}
 	return t.beginAttempt()
 }
@@ -270,8 +280,14 @@ func (t *Txn) stepDeadline() time.Time {
 	return t.limit()
 }
 
-// retry schedules another try of the transaction after a pause. It fails the transaction if no time is left.
+// retry is pause for a cause that may last, and that the transactions behind this one may not share.
 func (t *Txn) retry(why *kvpb.ErrorDetail) {
+	t.leaveLines()
+	t.pause(why)
+}
+
+// pause schedules another try of the transaction. It fails the transaction if no time is left.
+func (t *Txn) pause(why *kvpb.ErrorDetail) {
 	if t.answered || t.givesUpAt(ident.ShardID(why.Shard)) {
 		return
 	}

@@ -1,6 +1,7 @@
 package transact_test
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -30,6 +31,8 @@ type world struct {
 	cache       routes.Cache
 	coordinator *transact.Coordinator
 	sequence    uint64
+	// hasLines lets transactions wait in line, and homesMove lets them move their homes.
+	hasLines, homesMove bool
 	// a, b and c are keys of the first three shards. So the first that a transaction writes is at its home.
 	a, b, c string
 }
@@ -118,7 +121,11 @@ func (w *world) execute(s *transact.Step) *kvpb.Response {
 	if r.Session == nil && request.Writes(r) {
 		r.Session = w.newSession()
 	}
-	return proto.CloneOf(w.shardAt(at).Do(r))
+	response := proto.CloneOf(w.shardAt(at).Do(r))
+	if lock := cmp.Or(response.GetError().GetLock(), response.GetTxnDecide().GetLock()); lock != nil {
+		lock.HomesMove = w.homesMove
+	}
+	return response
 }
 
 // expect checks the values of keys, and that no lock is left.
@@ -175,7 +182,13 @@ func (w *world) begin(txn *kvpb.TxnRequest, o transact.Options) *router {
 
 func (w *world) beginCall(call transact.Call) *router {
 	call.Deadline = w.now.Add(10 * time.Second)
-	return w.drive(w.coordinator.Begin(call))
+	r := &router{world: w}
+	if w.hasLines {
+		call.Wake = r.next
+	}
+	r.machine = w.coordinator.Begin(call)
+	r.next()
+	return r
 }
 
 func (w *world) drive(m transact.Machine) *router {
@@ -205,6 +218,9 @@ func (r *router) next() {
 		r.execute(f.Flush(r.now, r.cache.Table())[0])
 	}
 	r.wakeAt, r.done = work.WakeAt, work.Done
+	for _, wake := range work.Wake {
+		wake()
+	}
 }
 
 // take removes the oldest pending step, which must have the name.

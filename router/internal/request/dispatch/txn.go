@@ -103,13 +103,16 @@ func hasOneHash(req *kvpb.Request) bool {
 // begin starts the state machine that executes the transaction.
 func (x *transaction) begin() {
 	f := x.flight
+	r := &run{ctx: f.ctx, txn: x}
 	x.machine = f.dispatcher.coordinator.Begin(transact.Call{
 		Request:    &kvpb.Request{Call: f.req.Call, Session: f.session()},
 		Deadline:   f.deadline,
 		OwnSession: f.routerWrite != nil,
+		Wake:       r.wake,
 		Options:    x.options,
 	})
-	f.dispatcher.startRun(&run{ctx: f.ctx, machine: x.machine, txn: x})
+	r.machine = x.machine
+	f.dispatcher.startRun(r)
 }
 
 // noteStep accounts for a finished step. It adds the step's cost to the transaction, and counts the returned values

@@ -34,6 +34,7 @@ type run struct {
 	// These fields need no lock. Only the goroutine that has set r.driving uses them.
 	group  groupID // the group of transactions with which this one sends its steps, or zero
 	wakeAt time.Time
+	timer  *time.Timer // fires at wakeAt; nil before the first pause
 	// cleaningUp is true if the client has its result, but the transaction still has work, such as releasing locks.
 	// That work counts as one request towards the router's limit on requests in flight.
 	cleaningUp bool
@@ -109,6 +110,9 @@ func (r *run) do(work *transact.Work) {
 	// Send the transaction's requests before giving the client its result. They may include TxnFinish, which releases
 	// the locks. The client's next request is then queued behind TxnFinish, so that it does not run into those locks.
 	r.startSteps(work.Steps)
+	for _, wake := range work.Wake {
+		wake()
+	}
 	if work.Result != nil {
 		r.cleaningUp = !work.Done
 		if r.cleaningUp {
@@ -121,7 +125,8 @@ func (r *run) do(work *transact.Work) {
 	}
 	if !work.WakeAt.IsZero() && !work.WakeAt.Equal(r.wakeAt) {
 		r.wakeAt = work.WakeAt
-		time.AfterFunc(time.Until(work.WakeAt), r.wake)
+		r.stopTimer()
+		r.timer = time.AfterFunc(time.Until(work.WakeAt), r.wake)
 	}
 	if work.Done {
 		r.end()
@@ -162,7 +167,14 @@ func (r *run) leaveGroup() {
 	}
 }
 
+func (r *run) stopTimer() {
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+}
+
 func (r *run) end() {
+	r.stopTimer()
 	if r.cleaningUp {
 		r.dispatcher.admission.release(r.txn.flight.memory)
 	}

@@ -90,14 +90,14 @@ func (c *Campaign) run(simulate func(uint64, Options) Result) error {
 		"%d local reads, %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, "+
 		"%d shards recovered, both in %d runs, %d responses settled, %d shards served without a disk, %d splits and %d given up, "+
 		"%d staged parts rolled back, "+
-		"%d transactions decided, %d resolved and %d adopted, %d cuts, %d deltas with %d edits, %d ended chains, "+
+		"%d transactions decided, %d woken in line, %d forwarded, %d resolved and %d adopted, %d cuts, %d deltas with %d edits, %d ended chains, "+
 		"%d scanned ranges held and %d had changed, %d snapshots of ranges (%d held writes back), %d reached by changes with %d commits, "+
 		"%d ops on collections, %d revisions of etcds with %d jumps, %d expired leases and %d gates, "+
 		"%.0f s of virtual time; porcupine left %d keys open; nothing found\n",
 		plural.Of(len(seeds), "seed"), took.Seconds(), float64(len(seeds))/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
 		sum.LocalReads, sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both,
 		sum.Settled, sum.RecoveredWithout, sum.Splits, sum.VoidSplits, sum.RolledBack,
-		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, sum.Deltas, sum.Edits, sum.Chains,
+		sum.Decided, sum.Turns, sum.Forwarded, sum.Resolved, sum.Adopted, sum.Cuts, sum.Deltas, sum.Edits, sum.Chains,
 		sum.RangeCommits, sum.RangeConflicts, sum.RangeSnapshots, sum.HeldSnapshots, sum.CatchUps, sum.CommitEnds,
 		sum.Ops, sum.Revisions, sum.Jumps, sum.ExpiredLeases, sum.Gates, float64(sum.Length)/float64(second), sum.Undecided)
 	return nil
@@ -175,6 +175,8 @@ func (r *Result) add(o *Result) {
 	r.Flushes += o.Flushes
 	r.RangeCommits += o.RangeCommits
 	r.RangeConflicts += o.RangeConflicts
+	r.Turns += o.Turns
+	r.Forwarded += o.Forwarded
 	r.RangeSnapshots += o.RangeSnapshots
 	r.HeldSnapshots += o.HeldSnapshots
 	r.CatchUps += o.CatchUps

@@ -77,6 +77,9 @@ type TransactionCounts struct {
 	// Chains counts how often a continuous backup had to begin a new chain, that is, start over with a full backup.
 	Chains int
 
+	Turns     int // waits in a router's line that the end of another transaction has ended
+	Forwarded int // responses that showed that an earlier request had moved a transaction's home
+
 	RangeCommits, RangeConflicts  int // transactions whose scanned range was unchanged, and those whose range had changed
 	Flushes                       int // flushes that have committed
 	RangeSnapshots, HeldSnapshots int // clients' snapshots that were read, and those that had to hold writes back
@@ -241,7 +244,8 @@ func (b *bank) served(f *flight, n *node, sent *kvpb.Request) {
 	if synced && b.onStep != nil {
 		b.onStep(kind, n)
 	}
-	if !synced && f.call != nil {
+	onlyWaits := kind == request.Fetch && f.call != nil && f.call.writes() // for a lock or a leader
+	if !synced && !onlyWaits && f.call != nil {
 		f.call.unsynced = append(f.call.unsynced, unsyncedResponse{n, id, n.respondsFrom(id).index, b.now})
 	}
 }

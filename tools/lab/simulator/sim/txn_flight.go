@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // flight is one request that a simulated router is sending to the stores, with all its retries. The real package
@@ -125,6 +126,9 @@ func (f *flight) arrive(try int, n *node, sent *kvpb.Request) {
 		if response.GetError() == nil {
 			b.checker.checkRouted(n, sent, response, arrivedAt)
 			b.served(f, n, sent)
+			if _, moved := write.ForwardedTo(response.GetTxnDecide()); moved {
+				b.counts.Forwarded++
+			}
 		}
 		if !b.odds(b.faults.loss) {
 			f.router.after(b.hop(), func() { f.receive(try, n, response) })

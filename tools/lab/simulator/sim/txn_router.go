@@ -130,6 +130,10 @@ func (r *router) transact(c *bankCall, request *kvpb.Request, respond func(*kvpb
 		write := r.session.Begin()
 		request.Session, call.OwnSession, run.done = r.stamp(write), true, write.End
 	}
+	call.Wake = func() {
+		r.bank.counts.Turns++
+		r.after(0, run.advance)
+	}
 	run.machine = r.coordinator.Begin(call)
 	run.advance()
 }
@@ -192,6 +196,9 @@ func (m *machineRun) advance() {
 	work := m.machine.Next(r.now(), r.cache.Table())
 	for _, s := range work.Steps {
 		m.send(s)
+	}
+	for _, wake := range work.Wake {
+		wake()
 	}
 	if work.Result != nil && !r.dead {
 		m.respond(work.Result.Response)

@@ -37,6 +37,9 @@ func TestEveryScenarioWithTransactionsUsesTheProtocol(t *testing.T) {
 	if sum.Resolved == 0 || sum.Adopted == 0 || sum.Cuts == 0 || sum.Deltas == 0 || sum.Splits == 0 || sum.Recovered == 0 {
 		t.Errorf("the seeds miss a part of the protocol: %+v", sum)
 	}
+	if sum.Turns == 0 || sum.Forwarded == 0 {
+		t.Errorf("the seeds miss the lines or the moves of homes: %+v", sum.TransactionCounts)
+	}
 	if min(sum.Flushes, sum.RangeCommits, sum.RangeConflicts, sum.RangeSnapshots, sum.HeldSnapshots, sum.CatchUps, sum.CommitEnds) == 0 {
 		t.Errorf("the seeds miss a use of ranges: %+v", sum.TransactionCounts)
 	}
