@@ -29,6 +29,23 @@ func (s stream) Swap(ctx context.Context, changes ...Change) (bool, error) {
 	return result.Succeeded && result.Applied, err
 }
 
+// Counter is a [KV] whose transactions can add to a number without reading it.
+type Counter interface {
+	KV
+	// PutAndCount writes a key and increments the counters in one transaction.
+	PutAndCount(ctx context.Context, key, value []byte, counters ...[]byte) error
+}
+
+func (s stream) PutAndCount(ctx context.Context, key, value []byte, counters ...[]byte) error {
+	return s.client.Transact(ctx, func(tx *client.Tx) error {
+		tx.Put(key, value)
+		for _, counter := range counters {
+			tx.Increment(counter, 1)
+		}
+		return nil
+	})
+}
+
 func (e etcd) Swap(ctx context.Context, changes ...Change) (bool, error) {
 	var comparisons []clientv3.Cmp
 	var puts []clientv3.Op

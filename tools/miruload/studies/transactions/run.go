@@ -1,6 +1,6 @@
 // Package transactions measures the cost of cross-shard transactions:
 //   - compared with single-shard transactions, and with etcd (transfers.go)
-//   - on hot keys (hot.go)
+//   - on hot keys (hot.go), and with one counter (counter.go)
 //   - for the Redis commands MGET and MSET (multikey.go)
 //   - with the comparison of a range, and the scan of a snapshot, both beside etcd (ranges.go)
 //
@@ -44,6 +44,7 @@ of a snapshot, both beside etcd. Fails if a transfer is lost or half applied.`,
 			{Name: "ranges", Measure: s.ranges},
 			{Name: "snapshots", Measure: s.snapshots},
 			{Name: "hot-keys", Measure: s.hotKeys},
+			{Name: "counter", Measure: s.counter},
 			{Name: "multi-key", Measure: s.multiKey},
 			{Name: "locked-reads", Measure: s.lockedReads},
 		},
