@@ -51,6 +51,13 @@ func transferOf(from, to string) *kvpb.TxnRequest {
 	return &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{incrementOf(from, -1), incrementOf(to, 1)}}
 }
 
+// firstTransferOf has a comparison, so it shares no transaction with others (X68).
+func firstTransferOf(from, to string) *kvpb.TxnRequest {
+	txn := transferOf(from, to)
+	txn.Compare = []*kvpb.Compare{{Key: []byte(from), Condition: &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}}}
+	return txn
+}
+
 func awaitNoOpenTxn(t *testing.T, h *livetest.Fixture) {
 	t.Helper()
 	waittest.Until(t, "all transactions are finished and forgotten", func() bool {
@@ -122,7 +129,9 @@ func TestStepsAreSentAlthoughManyOtherTransactionsAreNeverAnswered(t *testing.T)
 		defer callers.Wait()
 		defer cancel()
 		for i := range stuck {
-			callers.Go(func() { b.KV.Txn(ctx, transferOf(fmt.Sprintf("{%s}%d", b.from, i), fmt.Sprintf("{%s}%d", b.to, i))) })
+			callers.Go(func() {
+				b.KV.Txn(ctx, firstTransferOf(fmt.Sprintf("{%s}%d", b.from, i), fmt.Sprintf("{%s}%d", b.to, i)))
+			})
 		}
 		waittest.Until(t, "all prepares have arrived", func() bool { return reached.Load() >= stuck })
 		if got, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to)); err != nil || !got.Applied {
@@ -154,7 +163,7 @@ func TestTheSixteenthTransactionWaitsForTheOthers(t *testing.T) {
 		for range 16 {
 			synctest.Wait() // a step would leave early with a message that is just being written
 			began := time.Now()
-			callers.Go(func() { b.KV.Txn(ctx, transferOf(b.from, b.to)) })
+			callers.Go(func() { b.KV.Txn(ctx, firstTransferOf(b.from, b.to)) })
 			took = (<-arrived).Sub(began)
 		}
 		if took < 5*time.Millisecond {

@@ -19,13 +19,14 @@ import (
 type client struct {
 	world  *world
 	number int
+	router int
 	random *rand.Rand
 	conn   net.Conn // nil while it has none
 	in     *bufio.Reader
 }
 
 func newClient(w *world, number int) *client {
-	return &client{world: w, number: number, random: rand.New(rand.NewPCG(w.seed, uint64(1+number)))}
+	return &client{world: w, number: number, router: number % len(w.routers), random: rand.New(rand.NewPCG(w.seed, uint64(1+number)))}
 }
 
 // run makes its calls alone or in short pipelines. In every third seed they are for a namespace of one shard.
@@ -34,7 +35,10 @@ func (c *client) run() (calls []*call) {
 	if c.world.leases != nil {
 		return c.runOnLeases()
 	}
-	for quota := callsPerClient; len(calls) < quota; {
+	if c.world.seed%6 < 2 {
+		calls = c.shareTransactions()
+	}
+	for quota := callsPerClient + len(calls)/2; len(calls) < quota; {
 		first, length, draw := len(calls), max(1, c.random.IntN(8)-3), newCall
 		if c.random.IntN(12) == 0 {
 			length, draw = 4, scriptOfOneRound
@@ -78,7 +82,7 @@ func (c *call) usesKeyOf(other access) bool {
 func (c *client) send(pipeline ...*call) {
 	w := c.world
 	if c.conn == nil {
-		c.conn = w.router(c.number % len(w.routers)).listener.dial()
+		c.conn = w.router(c.router).listener.dial()
 		c.in = bufio.NewReader(c.conn)
 	}
 	var out strings.Builder

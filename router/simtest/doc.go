@@ -21,6 +21,7 @@
 //	leaders, splits, dying routers  world_test.go
 //	the commands                    calls_test.go, calls_namespace_test.go
 //	gets that share a fetch         sharedfetch_test.go
+//	transactions that run as one    sharedtxn_test.go
 //	snapshots beside writes         snapshots_test.go
 //	what must hold                  check_test.go
 //	the seeds of the second test    user_test.go

@@ -107,6 +107,7 @@ func (m *message) settle(response *kvpb.Response, cause error) {
 		return
 	}
 	m.network.world.countSharedFetch(m.request, response)
+	m.network.world.countSharedTxn(m.request, response)
 	c := m.call
 	c.Fate, c.Cause = callstream.Lost, cause
 	if response != nil {

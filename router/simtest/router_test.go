@@ -57,7 +57,7 @@ func startRouter(w *world) *router {
 	}
 	claims := &optimistic.Claims{}
 	r.dispatcher = dispatch.New(dispatch.Config{
-		Routes: cache, Stores: r.network, Local: localStore{r.network, cache}, Claims: claims, AlwaysShareGets: w.sharesGets(),
+		Routes: cache, Stores: r.network, Local: localStore{r.network, cache}, Claims: claims, AlwaysShare: w.sharesGets(),
 		MaxInflight: 1 << 10, MaxInflightBytes: 1 << 30, UnreadResponses: &budget.Budget{Max: 1 << 30},
 		QueueOf: func(context.Context) *budget.Budget { return nil }, Log: log, Metrics: prometheus.NewRegistry(),
 	})

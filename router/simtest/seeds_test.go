@@ -60,6 +60,7 @@ func TestCommandsAreStrictlySerializableAndTakeEffectOnce(t *testing.T) {
 		"succeeded", "refused", "unknown and applied", "unknown and absent", "split", "death", "adopted", "claim", "outdated",
 		"ranges held: true", "ranges held: false", "local read",
 		"shared fetch: answered", "shared fetch: lost", "shared fetch: refused", "shared fetch: met a lock",
+		"shared transaction: answered",
 	}
 	if *seeds >= 400 { // this event happens about once in 30 seeds
 		events = append(events, "shared fetch: met a split")

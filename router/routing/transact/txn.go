@@ -62,6 +62,9 @@ type Options struct {
 	FreezeID uint64
 	// ReportsWaits puts the longest wait into the response, which must then not reach a client.
 	ReportsWaits bool
+	// AnswerBytes, if set, is the expected size of the answer to each operation. Without it, only transactions of
+	// plain writes or of reads are shared (X68).
+	AnswerBytes int
 }
 
 // Result is how a transaction has ended.

@@ -29,7 +29,7 @@
 //	how requests share the commits of scripts              chain.go
 //	how MSET, MGET and DEL become one Txn                  atomic.go
 //	how pipelined reads share one Txn                      atomic.go
-//	a pipeline's transaction over shards; who shares it    run.go; run_groups.go
+//	a pipeline's transaction over shards                   run.go
 //	when merged commands must run alone                    merged.go
 //	the conflicts allowed before falling back to locks     limits.go
 package execute

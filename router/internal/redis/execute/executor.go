@@ -35,7 +35,7 @@ type Config struct {
 	// Budget is the memory for commands and replies.
 	Budget *budget.Budget
 	// Sample adds a request to the router's load statistics. The Executor calls it for requests that have run as
-	// jobs or in groups, and so have not reached Config.Store under their client's identity.
+	// jobs, and so have not reached Config.Store under their client's identity.
 	Sample func(caller *guard.Caller, r *kvpb.Request, response *kvpb.Response, extra work.Units)
 	// RetryTime limits how long a transaction is retried after conflicts. During that time it may switch back and
 	// forth between two strategies: running as a job, and taking locks.
@@ -56,12 +56,11 @@ type Executor struct {
 	Oversized atomic.Int64
 
 	config Config
-	runs   runGroups
 }
 
 // New returns an Executor.
 func New(c Config) *Executor {
-	return &Executor{config: c, runs: runGroups{lanes: map[laneID]*lane{}}}
+	return &Executor{config: c}
 }
 
 // Client describes one connection. Its fields may change only while none of its commands is in progress.
@@ -76,8 +75,6 @@ type Client struct {
 
 	// answerBytes is the average size of the answers in the client's last run over shards, or zero.
 	answerBytes int
-	// loneReads is how many of its next runs that only read must stay out of groups.
-	loneReads int
 }
 
 // Command describes what a client wants done. Exactly one of the fields Request, Atomic and Function is set.

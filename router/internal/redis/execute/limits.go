@@ -1,8 +1,6 @@
 package execute
 
 import (
-	"time"
-
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -36,18 +34,6 @@ const (
 	maxRunAborts = 6
 	// maxReadsByShard is the longest run that goes shard by shard if its keys have changed while it read them.
 	maxReadsByShard = 32
-	// loneReadRuns is how many runs a client reads alone after the read of its group has failed. Beside frequent writes,
-	// a group has so many keys that one of them nearly always changes.
-	loneReadRuns = 32
-	// maxUngroupedRuns is how many runs of one user may be under way before further ones wait to share a transaction.
-	// With fewer connections, the wait would cost more than the sharing saves.
-	maxUngroupedRuns = 8
-	// maxGroupWait exceeds the time of a commit on a busy cluster, and is short beside that of an election.
-	maxGroupWait  = 100 * time.Millisecond
-	maxGroupBytes = 1 << 20
-	// maxGroupAnswerBytes leaves a margin, because the size is an estimate. A larger response than command.MaxOutcome is
-	// not stored for retries (T4).
-	maxGroupAnswerBytes = command.MaxOutcome / 2
 	// guessedAnswerBytes stands for the size of an answer in a client's first run.
 	guessedAnswerBytes = 64
 )

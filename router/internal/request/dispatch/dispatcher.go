@@ -62,10 +62,10 @@ type Config struct {
 	// NoTxnGroups sends each step of a transaction at once, instead of together with the steps of other transactions
 	// (X24).
 	NoTxnGroups bool
-	// AlwaysShareGets makes the router combine gets into one Fetch request even under low load, and even right after
-	// such a request has failed. Only router/simtest sets it. Its simulations have few clients and many faults, so
-	// they would otherwise hardly ever test the combining.
-	AlwaysShareGets bool
+	// AlwaysShare makes the router combine gets into one Fetch request, and transactions into one, even under low
+	// load. Only router/simtest sets it. Its simulations have few clients and many faults, so they would otherwise
+	// hardly ever test the combining.
+	AlwaysShare bool
 	// Recorder receives sampled requests and slow requests. It may be nil.
 	Recorder *load.Recorder
 	// Tracer records a span for each attempt to send a traced request to a store. It may be nil.
@@ -102,6 +102,7 @@ type Dispatcher struct {
 	retries     *retry.Config
 	coordinator *transact.Coordinator
 	groups      *txnGroups
+	lanes       txnLanes
 	background  background
 	gets        getQueue
 
@@ -135,7 +136,8 @@ func New(c Config) *Dispatcher {
 		retries:     retry.Config{Routes: c.Routes, Reachable: reachable, Random: rand.Uint64, Origin: originOf(c)}.WithDefaults(),
 		coordinator: transact.NewCoordinator(transact.Config{Random: rand.Uint64}),
 		groups:      newTxnGroups(groupDelay, c.Stores.Flush),
-		gets:        getQueue{always: c.AlwaysShareGets},
+		gets:        getQueue{always: c.AlwaysShare},
+		lanes:       txnLanes{always: c.AlwaysShare, lanes: map[laneID]*lane{}},
 		admission: admission{
 			requests: budget.Budget{Max: int64(c.MaxInflight)},
 			bytes:    budget.Budget{Max: c.MaxInflightBytes},

@@ -46,6 +46,7 @@
 //	how a batch is divided and answered            batchwrite.go; router/routing/parts/batch.go
 //	parts that move after a split                  pinned.go
 //	transactions; their steps; their metrics       txn.go; txn_run.go; txn_metrics.go
+//	which transactions run as one; when            txn_shared.go; txn_lanes.go
 //	which steps, or writes, leave together         txn_groups.go; writeinterval.go
 //	resolving locks; forgetting commits            txn_background.go
 //	pages of changes, for watches                  feed.go

@@ -34,6 +34,9 @@ type transaction struct {
 	leaveWindow func()
 	answered    bool
 	fanOut      layout.FanOut
+	// shared is set if the transaction runs those of several clients. "alone" keeps it out of any further lane.
+	shared *sharedTxn
+	alone  bool
 }
 
 // StartTxn starts a Txn or an atomic batch with the given options, and passes the result to the callback. The keys
@@ -102,6 +105,9 @@ func hasOneHash(req *kvpb.Request) bool {
 
 // begin starts the state machine that executes the transaction.
 func (x *transaction) begin() {
+	if x.share() {
+		return
+	}
 	f := x.flight
 	r := &run{ctx: f.ctx, txn: x}
 	x.machine = f.dispatcher.coordinator.Begin(transact.Call{
@@ -148,6 +154,9 @@ func (x *transaction) releaseValues() {
 // waiting requests. If that limit is reached, it makes the transaction give up, and returns false. The caller holds
 // run.mu.
 func (x *transaction) beginPause() bool {
+	if x.giveUpSharing() {
+		return false
+	}
 	f := x.flight
 	if f.waiting {
 		return true
@@ -178,6 +187,10 @@ func (x *transaction) finish(result *transact.Result) {
 	x.result = *result
 	f.attempts.Count = max(f.attempts.Count, result.Attempts)
 	x.releaseValues()
+	if x.shared != nil {
+		x.shared.finish(f, *result)
+		return
+	}
 	if x.fanOut.Ranges > 0 && result.Shards > 1 { // The call has paid for one shard.
 		f.caller.ChargeMore(x.fanOut.Ranges*(result.Shards-1), 0)
 	}

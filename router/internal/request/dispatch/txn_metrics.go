@@ -59,8 +59,7 @@ func (m *txnMetrics) record(result *transact.Result, writes bool) {
 	if result.Shards < 2 {
 		return
 	}
-	m.attempts.Add(float64(result.Attempts))
-	m.conflicts.Add(float64(result.Conflicts))
+	m.recordAttempts(result)
 	if result.LockedRead {
 		m.lockedReads.Inc()
 	}
@@ -76,6 +75,11 @@ func (m *txnMetrics) record(result *transact.Result, writes bool) {
 	default:
 		m.rolledBack.Inc()
 	}
+}
+
+func (m *txnMetrics) recordAttempts(result *transact.Result) {
+	m.attempts.Add(float64(result.Attempts))
+	m.conflicts.Add(float64(result.Conflicts))
 }
 
 func (m *txnMetrics) recordResolver(cause resolveCause, r *transact.Resolver) {
