@@ -163,19 +163,21 @@ func TestACommitInPiecesIsWholeOrNothing(t *testing.T) {
 		m.Do(r)
 		return resptest.Refuse(kvpb.Reason_REASON_CONNECTION_LOST, "lost")
 	}
+	early, last := func(p *kvpb.TxnPiece) bool { return p.GetNumber() == 3 }, (*kvpb.TxnPiece).GetLast
 	for name, test := range map[string]struct {
-		piece  uint32
+		piece  func(*kvpb.TxnPiece) bool
 		fault  fault
 		reply  string
 		exists int
 	}{
-		"an early response is lost": {3, lose, "TRYAGAIN", 0},
-		"the last response is lost": {9, lose, "UNKNOWN", 3},
-		"a power failure loses a piece": {3, func(*resptest.Store, *kvpb.Request) *kvpb.Response {
+		"an early response is lost": {early, lose, "TRYAGAIN", 0},
+		"the last response is lost": {last, lose, "UNKNOWN", 3},
+		"a power failure loses a piece": {early, func(*resptest.Store, *kvpb.Request) *kvpb.Response {
 			return &kvpb.Response{Answer: &kvpb.Response_LargeTxn{LargeTxn: &kvpb.LargeTxnResponse{Txn: &kvpb.TxnResponse{Succeeded: true, Applied: true}}}}
 		}, "1", 3},
-		"a read key changes": {3, func(m *resptest.Store, r *kvpb.Request) *kvpb.Response {
-			m.Data.Put(string(r.GetLargeTxn().Piece.Key), "7")
+		"a read key changes": {early, func(m *resptest.Store, r *kvpb.Request) *kvpb.Response {
+			key := r.GetLargeTxn().Piece.Key // one of the script's keys, whose names have one character
+			m.Data.Put(string(key[:len(key)-1])+"n", "7")
 			return nil
 		}, "8", 3},
 	} {
@@ -183,7 +185,7 @@ func TestACommitInPiecesIsWholeOrNothing(t *testing.T) {
 			m := resptest.NewStore()
 			var struck atomic.Bool
 			s := newLargeScene(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-				if r.GetLargeTxn().GetPiece().GetNumber() == test.piece && !struck.Swap(true) {
+				if test.piece(r.GetLargeTxn().GetPiece()) && !struck.Swap(true) {
 					return test.fault(m, r)
 				}
 				return nil
