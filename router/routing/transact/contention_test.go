@@ -84,6 +84,27 @@ func TestTransactionsAtABusyKeyNeedOneAttemptEach(t *testing.T) {
 	}
 }
 
+// Writers in line leave no gap between their locks, so a read that only paused would never get its own.
+func TestAReadThatNeedsLocksTakesItsTurnAmongWriters(t *testing.T) {
+	w := busyWorld(t, false)
+	writers := func() (all []*router) {
+		for range 16 {
+			all = append(all, w.begin(then(add(w.a, 1), add(w.c, 1)), transact.Options{}))
+		}
+		return all
+	}
+	earlier, reader := writers(), w.begin(then(get(w.a), get(w.c)), transact.Options{})
+	for len(reader.pending) > 0 && request.Name(reader.pending[0].Request) != prepare {
+		reader.deliverUpTo(1)
+		w.begin(then(add(w.a, 0)), transact.Options{}).run() // so that its fetches disagree
+	}
+	w.inLockstep(slices.Concat(earlier, []*router{reader}, writers()))
+	got := reader.txn().Answers[1].GetGet().GetValue()
+	if r := reader.result; !r.LockedRead || r.Conflicts > 0 || string(got) != "16" {
+		t.Errorf("it has read %q: %+v", got, r)
+	}
+}
+
 func TestAllTriesOfAWriteAgreeOnItsHome(t *testing.T) {
 	// Each try takes some steps, and then the two take the others. Only the first router has seen the key busy.
 	for moverSteps := range 5 {

@@ -27,7 +27,7 @@ type turn struct {
 // takesTurns reports whether the transaction waits in lines. A caller that limits the aborts has queues of its own, and
 // a transaction that locks ranges or very many keys would hold up too many others.
 func (t *Txn) takesTurns() bool {
-	return t.call.Wake != nil && t.call.MaxAborts == 0 && t.writes() && !t.hasRanges && !t.wideParts
+	return t.call.Wake != nil && t.call.MaxAborts == 0 && !t.hasRanges && !t.wideParts
 }
 
 // needsOf lists what the parts do with each of their keys.
