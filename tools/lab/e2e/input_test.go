@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 )
 
 // These recognize a flag's kind in its line of the help. They go by name and description too, so
@@ -23,6 +25,7 @@ var (
 )
 
 func TestEndToEndAllProgramsReadTheirFlagsAlike(t *testing.T) {
+	slowtest.Skip(t)
 	t.Parallel()
 	for _, program := range append([]string{"miructl", "miruload", "miruchaos"}, daemonNames...) {
 		if tried := tryFlags(t, built(t, program), nil); tried < 4 {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
@@ -102,6 +103,7 @@ func bundledConfigurations(t *testing.T, combined bool) (texts []string) {
 }
 
 func TestEndToEndInstallFollowsThePrefix(t *testing.T) {
+	slowtest.Skip(t)
 	t.Parallel()
 	const prefix = "/opt/two words"
 	dest := t.TempDir()
