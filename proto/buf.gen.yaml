@@ -20,7 +20,3 @@ plugins:
       - miruvor.pd.v1.ReplicaReport # a store encodes one per replica and heartbeat, to find those that changed
       - miruvor.pd.v1.EarlyExpiry # these are parts of it in another file, which buf does not add by itself
       - miruvor.pd.v1.Redating
-    # A rare call is left out, to keep the generated file below 1 MiB.
-    exclude_types:
-      - miruvor.kv.v1.KV.SetEtcd
-      - miruvor.kv.v1.SetEtcdResponse

@@ -16,9 +16,10 @@ import (
 
 // Git keeps every version of a file, and each clone downloads them all.
 const (
-	maxFileBytes          = 1 << 20
-	maxStoredClusterBytes = 2 << 20
-	storedClusters        = "tools/lab/e2e/testdata/stored"
+	maxFileBytes = 1 << 20
+	// maxGeneratedBytes applies to stored clusters, and to the code of a proto file, whose versions Git packs well.
+	maxGeneratedBytes = 2 << 20
+	storedClusters    = "tools/lab/e2e/testdata/stored"
 )
 
 // One bad name makes `go get` refuse the whole module, and stops a checkout on Windows.
@@ -76,8 +77,8 @@ func checkFiles(files fs.FS, names []string) (found []Violation) {
 
 func checkKindAndSize(files fs.FS, name string) error {
 	limit := int64(maxFileBytes)
-	if path.Dir(name) == storedClusters {
-		limit = maxStoredClusterBytes
+	if path.Dir(name) == storedClusters || strings.HasSuffix(name, ".pb.go") {
+		limit = maxGeneratedBytes
 	}
 	switch info, err := fs.Lstat(files, name); {
 	case errors.Is(err, fs.ErrNotExist): // Its deletion is not staged yet.
