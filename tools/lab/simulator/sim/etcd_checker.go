@@ -221,7 +221,9 @@ func (x *etcdWorkload) checkAnswer(o *operation) {
 // values and the events of the last revision may stay.
 func (x *etcdWorkload) leftover() (first string) {
 	h := x.checker.history(x.home())
-	revision := decoded(x, h.newest(string(x.prefix.Head())), etcd.DecodeHead).Revision
+	head := decoded(x, h.newest(string(x.prefix.Head())), etcd.DecodeHead)
+	// The events of the horizon stay (E7). That is the last revision with changes, even if a cold start has skipped beyond it.
+	keepsEvents := func(at etcd.Position) bool { return at.Revision == head.Revision || at.Revision == head.Horizon }
 	start, end := x.prefix.Entries(etcd.Span{End: []byte{0}})
 	for key := range h.keys {
 		e := h.newest(key)
@@ -231,12 +233,12 @@ func (x *etcdWorkload) leftover() (first string) {
 		stays := false
 		if at, isChange := x.prefix.PositionOf([]byte(key)); isChange {
 			c := decoded(x, e, etcd.DecodeChange)
-			stays = at.Revision == revision || (c.Exists() && c.Lease == 0 && x.entry(h, c.Key).At == at)
+			stays = keepsEvents(at) || (c.Exists() && c.Lease == 0 && x.entry(h, c.Key).At == at)
 		} else if string(start) <= key && key < string(end) {
 			entry := decoded(x, e, etcd.DecodeEntry)
-			stays = entry.Exists() || entry.At.Revision == revision
+			stays = entry.Exists() || keepsEvents(entry.At)
 		} else if strings.HasPrefix(key, string(x.prefix.Deleted(nil))) {
-			stays = decoded(x, e, etcd.DecodeEntry).At.Revision == revision
+			stays = keepsEvents(decoded(x, e, etcd.DecodeEntry).At)
 		}
 		if !stays && (first == "" || key < first) {
 			first = key
