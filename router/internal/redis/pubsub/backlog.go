@@ -44,7 +44,7 @@ func (b *backlog) add(op *relaypb.Op) {
 	defer b.mu.Unlock()
 	b.messages = append(b.messages, published{op, time.Now()})
 	b.bytes += sizeOf(op)
-	for b.bytes > maxBacklogBytes && len(b.messages) > 1 {
+	for b.bytes > maxBacklogBytes {
 		b.forgetOldest()
 	}
 }

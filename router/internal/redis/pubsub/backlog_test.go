@@ -45,7 +45,7 @@ func expectMessages(t *testing.T, s *Subscriber, want ...string) {
 }
 
 func TestMessagesPublishedRightAfterAPauseReachARouterThatStartedMeanwhile(t *testing.T) {
-	for name, early := range map[string][]string{"small": {"1", "2"}, "the largest": {strings.Repeat("x", MaxPayloadBytes)}} {
+	for name, early := range map[string][]string{"small": {"1", "2"}, "large": {strings.Repeat("x", maxBacklogBytes/2)}} {
 		t.Run(name, func(t *testing.T) {
 			waittest.InVirtualTime(t, func(t *testing.T) {
 				n := newNetwork(t, 1, 2)

@@ -32,8 +32,8 @@ const (
 	// maxLagBytes limits the data that is queued for another router while that router lags behind. Further messages
 	// to it are dropped.
 	maxLagBytes = 16 << 20
-	// maxBacklogBytes bounds the [backlog], which holds the latest message even if that is larger. It has to cover the
-	// moments between the end of a pause and the reading of the list of routers.
+	// maxBacklogBytes bounds the [backlog], which no budget is charged for. It has to cover the moments between the end
+	// of a pause and the reading of the list of routers.
 	maxBacklogBytes = 1 << 20
 	// maxGapInterests bounds the list in a [gap]. A larger gap concerns all subscribers of the peer.
 	maxGapInterests = 1024
