@@ -76,7 +76,7 @@ func (t *Txn) takeTurn(d *write.Division) bool {
 		t.lastErr = kvpb.Detail(kvpb.Reason_REASON_BUSY,
 			"the transaction waited behind earlier ones that use its keys; nothing was written: try again, or give keys that change together one {tag}")
 		t.lastErr.Shard = uint64(t.table.FindHash(waitsIn.hash).Shard)
-		t.resumeAt = t.now.Add(min(lines.longestTurn, turn.lastAt.Sub(t.now))) // Nobody wakes it when a turn has become too long.
+		t.resumeAt = t.now.Add(min(lines.longestTurn, turn.lastAt.Sub(t.now))) // An overlong turn causes no call of Wake.
 		return false
 	}
 	if turn.entered {
